@@ -9,6 +9,8 @@ mod common;
 #[path = "../tests/support/mutate.rs"]
 mod damage;
 mod diff;
+#[path = "../tests/support/engine_proxy.rs"]
+mod engine_proxy;
 mod env;
 mod failover;
 mod first_start;
@@ -21,6 +23,7 @@ mod models;
 mod patroni;
 #[path = "../tests/support/pgserver.rs"]
 mod pgserver;
+mod reactions;
 mod readers;
 mod relay;
 mod restore;
@@ -36,7 +39,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 16] = [
+const BENCHES: [(&str, Run); 17] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -45,6 +48,7 @@ const BENCHES: [(&str, Run); 16] = [
     ("frame", frame::run),
     ("grade", grade::run),
     ("patroni", patroni::run),
+    ("reactions", reactions::run),
     ("readers", readers::run),
     ("relay", relay::run),
     ("restore", restore::run),

@@ -9,17 +9,16 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::LabSession;
+use replab_model::LabStage;
 use replab_model::archive::ArchiveMode;
-use replab_model::commands::{Command, CommandOrigin, Rate};
-use replab_model::lab::messages::{LabConfig, WriterPlan};
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
 use replab_model::nodes::topology::Topology;
-use replab_model::{LabStage, Model, NodeName};
-use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
-use replab_runtime::process::{ProcessRuntime, Programs};
-use replab_runtime::{Dirs, owner};
+use replab_runtime::process::Programs;
 use tokio_postgres::{Client, NoTls};
 
+use crate::common::session::{self, execute, last_entry, name, until};
 use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 
 const ROUNDS: usize = 7;
@@ -59,32 +58,17 @@ async fn restore(bench: &mut Bench) -> Run<()> {
 }
 
 fn open_lab(dir: &Path, programs: &Programs) -> Run<Lab> {
-    let dirs = Dirs {
-        cache: dir.join("cache"),
-        state: dir.join("state"),
+    let topology = Topology {
+        archive: ArchiveMode::On,
+        ..Topology::primary_with_standbys(1)
     };
-    let key = TemplateKey::load_or_create(&dirs.cache)?;
-    let lab = owner::new_lab_id();
-    let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &dirs, programs.clone())?;
-    let config = LabConfig {
-        runtime: "process".to_owned(),
-        lab,
-        source: String::new(),
-        topology: Topology {
-            archive: ArchiveMode::On,
-            ..Topology::primary_with_standbys(1)
-        },
-        script: None,
-        read_only: false,
-        disk_floor: 0,
-        writer: WriterPlan {
-            clients: 2,
-            rate: Rate::PerSecond(400),
-            paused: true,
-            ..WriterPlan::default()
-        },
+    let writer = WriterPlan {
+        clients: 2,
+        rate: Rate::PerSecond(400),
+        paused: true,
+        ..WriterPlan::default()
     };
-    LabSession::open(runtime.into(), key, config, None).map_err(|why| BenchError::from(why.to_string()))
+    session::of_processes(dir, programs, topology, writer)
 }
 
 /// The times of the script, and ours.
@@ -199,34 +183,4 @@ async fn script(bin: &Path, store: &str, data: &Path) -> Run<(f64, u64)> {
     drop(server);
     std::fs::remove_dir_all(data)?;
     Ok((took, rows.cast_unsigned()))
-}
-
-/// Gives a command, and waits until it has ended, well or not.
-async fn execute(lab: &mut Lab, text: &str) -> Run<()> {
-    let command = text
-        .parse::<Command>()
-        .map_err(|why| BenchError::from(why.to_string()))?;
-    lab.submit(command, CommandOrigin::User);
-    until(lab, text, |model| model.shared.ops.is_empty()).await
-}
-
-async fn until(lab: &mut Lab, what: &str, holds: impl Fn(Model) -> bool) -> Run<()> {
-    if lab.run_until(Some(LIMIT), |lab| holds(lab.first_group())).await {
-        return Ok(());
-    }
-    Err(format!("timed out waiting for {what}; last: {}", last_entry(lab)).into())
-}
-
-fn last_entry(lab: &Lab) -> String {
-    lab.lab
-        .shared
-        .journal
-        .entries()
-        .next_back()
-        .map(|entry| entry.text.clone())
-        .unwrap_or_default()
-}
-
-fn name(text: &str) -> NodeName {
-    text.parse().unwrap_or_else(|_| unreachable!("{text} is a name"))
 }

@@ -8,16 +8,15 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7.0.1
-        with:
-          # `--changed` needs the history.
-          fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: bash .ci/as-root bash .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7.0.0
         with:
           name: failures
-          path: target/tmp/extended
+          path: |
+            target/tmp/failures
+            target/tmp/nobody/failures
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
   macos:
     runs-on: macos-latest

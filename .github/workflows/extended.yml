@@ -1,4 +1,4 @@
-# Runs the whole extended suite (docs/testing.md).
+# Runs the extended suite on every runtime, version and engine (docs/testing.md).
 name: extended
 on:
   schedule:
@@ -17,9 +17,9 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/setup
-      - run: bash .ci/as-root cargo test --locked --test postgres -- --extended --shard ${{ matrix.shard }}/8
+      - run: bash .ci/as-root cargo test --locked --test postgres -- --extended --all-combinations --shard ${{ matrix.shard }}/8
       - if: failure()
         uses: actions/upload-artifact@v7.0.0
         with:
           name: failures-${{ matrix.shard }}
-          path: target/tmp/extended
+          path: target/tmp/failures

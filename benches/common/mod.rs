@@ -20,6 +20,7 @@ pub mod docker;
 pub mod lab;
 pub mod long;
 pub mod processes;
+pub mod session;
 pub mod sidecar;
 
 /// An error that aborts a benchmark.

@@ -1,9 +1,9 @@
 //! `#[lab_test]`, the test attribute of the `postgres` binary, which has its own runner (`tests/postgres/runner.rs`).
 
-use proc_macro::{Delimiter, Group, Ident, TokenStream, TokenTree};
+use proc_macro::{Delimiter, TokenStream, TokenTree};
 
-/// Registers a function with the runner. An async one runs in its own Tokio runtime, with the options of
-/// `#[tokio::test]`.
+/// Registers a function with the runner. An async one runs in its own Tokio runtime, which has one
+/// thread, or worker threads with `#[lab_test(multi_thread)]`.
 #[proc_macro_attribute]
 pub fn lab_test(options: TokenStream, item: TokenStream) -> TokenStream {
     let mut tokens: Vec<TokenTree> = item.into_iter().collect();
@@ -21,28 +21,19 @@ pub fn lab_test(options: TokenStream, item: TokenStream) -> TokenStream {
         return code(r#"compile_error!("a test must be a function");"#);
     };
 
-    let mut output = registration(name, is_ignored);
-    if keyword("async").is_some() {
-        let flavor = if options.to_string().contains("flavor") {
-            ""
-        } else {
-            r#"flavor = "current_thread","#
-        };
-        output.extend(code(&format!("#[tokio::main({flavor} {options})]")));
-    }
+    let run = match (keyword("async").is_some(), options.to_string().as_str()) {
+        (false, "") => name.to_string(),
+        (true, "") => format!("|| crate::runner::on_one_thread(Box::pin({name}()))"),
+        (true, "multi_thread") => format!("|| crate::runner::on_two_workers(Box::pin({name}()))"),
+        _ => return code(r#"compile_error!("the only option is multi_thread, for an async test");"#),
+    };
 
+    let arguments = format!(r#"concat!(module_path!(), "::{name}"), {is_ignored}, {run}"#);
+    let mut output = code(&format!(
+        "::inventory::submit! {{ crate::runner::TestFunction::new({arguments}) }}"
+    ));
     output.extend(tokens);
     output
-}
-
-fn registration(name: &Ident, is_ignored: bool) -> TokenStream {
-    let mut arguments = code(&format!(r#"concat!(module_path!(), "::{name}"), {is_ignored},"#));
-    arguments.extend([TokenTree::Ident(name.clone())]);
-    let mut test = code("crate::runner::TestFunction::new");
-    test.extend([TokenTree::Group(Group::new(Delimiter::Parenthesis, arguments))]);
-    let mut submit = code("::inventory::submit!");
-    submit.extend([TokenTree::Group(Group::new(Delimiter::Brace, test))]);
-    submit
 }
 
 /// Removes `#[NAME ...]`, and returns whether it was there.

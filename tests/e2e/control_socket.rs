@@ -190,7 +190,11 @@ fn socket_accepts_commands_and_survives_garbage() {
 
     for bytes in planted {
         let answer = send(&socket, bytes);
-        assert!(answer.is_empty() || answer.contains("refused"), "{answer}");
+        assert!(
+            answer.contains("refused") || bytes.is_empty(),
+            "{} bytes: {answer}",
+            bytes.len()
+        );
     }
 
     let healed = run_do(&env, &["--json", "thaw s1"]);

@@ -85,7 +85,6 @@ done"#
 fn remote_lab_is_interactive() {
     let Some(_) = run("docker-28-ssh", "true") else { return };
     let env = TestEnv::prepared(Backend::Docker(18));
-    let _turn = engines::lock();
     let script = r#""$0" up --runtime docker --image replab/postgres:18
 echo "ended with $?; left: $(docker ps -aq | wc -l) containers, $(docker network ls -q --filter label=replab.lab | wc -l) networks"
 while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;

@@ -298,3 +298,27 @@ fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
     assert!(env.replab(&["clean"]).output().unwrap().status.success());
     env.assert_gone(&labs);
 }
+
+/// With the highest default TTL, the kernel accepts the option that should drop packets, and drops none.
+#[lab_test]
+fn cut_is_skipped_where_packets_cannot_be_dropped() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    if !super::reachability::can_unshare_network() {
+        return;
+    }
+
+    let exam = command(&env, "--only cut", GOOD);
+    let setup = r#"ip link set lo up && echo 255 >/proc/sys/net/ipv4/ip_default_ttl && exec "$0" "$@""#;
+    let mut isolated = Command::new("unshare");
+    isolated
+        .args(["--net", "sh", "-c", setup])
+        .arg(exam.get_program())
+        .args(exam.get_args());
+    let status = isolated.envs(env.env()).current_dir(env.path()).status().unwrap();
+
+    let report: ExamReport = serde_json::from_str(&read(&env, "exam.json")).unwrap();
+    assert_eq!(with(&report, Grade::Skipped), "cut");
+    assert!(!status.success(), "no trial has run");
+}

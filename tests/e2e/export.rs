@@ -236,7 +236,7 @@ fn default_output_is_next_to_the_recording_and_never_overwritten() {
 }
 
 /// A recorded session becomes a passing scenario, and neither the recording nor its report contains a password.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");

@@ -19,6 +19,7 @@ fn until_read(terminal: &Terminal, text: &str) {
 }
 
 #[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn conflict_shows_both_values_and_is_resolved_on_both() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;

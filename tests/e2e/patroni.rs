@@ -1,6 +1,8 @@
 //! `replab up --patroni`: fetching its programs, its options, and what a killed replab leaves.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 use std::time::Instant;
 
@@ -99,4 +101,58 @@ fn patroni_and_etcd_end_with_a_killed_replab() {
 
     assert!(env.replab(&["clean"]).status().unwrap().success());
     env.assert_gone(&BTreeSet::from([lab]));
+}
+
+/// The programs are scripts that only print a version, and the "Python" fails its imports unless it has the driver.
+#[lab_test]
+fn installed_patroni_is_used_only_if_it_can_reach_etcd() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let install = |name: &str, script: &str| {
+        let program = env.path().join(name);
+        fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+    };
+
+    for (patroni, has_driver, etcd, refusal) in [
+        ("4.1.5", true, "3.5.30", None),
+        ("4.0.7", true, "3.5.16", None),
+        ("4.0.7", true, "3.5.30", Some("4.1.1")),
+        ("4.1.0", true, "3.6.9", Some("4.1.1")),
+        ("4.1.5", false, "3.5.16", Some("python3-etcd")),
+    ] {
+        install("patroni", &format!("echo patroni {patroni}"));
+        install("etcd", &format!("echo etcd Version: {etcd}"));
+        install("python3", &has_driver.to_string());
+
+        let mut doctor = env.replab(&["doctor", "--no-fetch", "--json"]);
+        doctor.env("PATH", env.path()).env("XDG_CACHE_HOME", env.path());
+        let report = text(&doctor.output().unwrap());
+        let found = ["4.1.1", "python3-etcd"].into_iter().find(|word| report.contains(word));
+        assert_eq!(found, refusal, "{report}");
+        assert!(refusal.is_some() || report.contains(patroni), "{report}");
+    }
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn pages_workflow_can_play_lessons_in_containers_and_under_patroni() {
+    if !Backend::Docker(18).is_available() {
+        return;
+    }
+    let Some(env) = TestEnv::on(Backend::Patroni(INSTALLED)) else {
+        return;
+    };
+
+    let workflow = include_str!("../../.github/workflows/pages.yml");
+    let (_, words) = workflow
+        .lines()
+        .find_map(|line| line.split_once("--locked -- "))
+        .unwrap();
+    let mut replab = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
+    replab.envs(env.env()).current_dir(env.path());
+    let output = replab.args(words.split(' ')).args(["30", "68"]).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    assert!(env.path().join("site/index.html").exists());
 }

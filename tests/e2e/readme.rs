@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use super::pty;
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::patroni::INSTALLED;
 use crate::support::terminal::Terminal;
 
 fn read(page: &str) -> String {
@@ -41,7 +42,7 @@ fn the_two_commands_are_what_ci_runs() {
 /// Each line is typed into a terminal, and does what it says there.
 #[lab_test]
 fn readme_commands_run_verbatim() {
-    if !Backend::Docker(18).is_available() {
+    if !Backend::Docker(18).is_available() || !Backend::Patroni(INSTALLED).is_available() {
         return;
     }
 
@@ -51,7 +52,7 @@ fn readme_commands_run_verbatim() {
         .unwrap()
         .display()
         .to_string();
-    let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
+    let path = format!("{programs}:{}", INSTALLED.path().display());
     let mut lines = 0;
 
     for line in blocks("README.md")[1].lines() {

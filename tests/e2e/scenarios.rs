@@ -1,27 +1,21 @@
 //! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes.
 //! `tests/model/recorded.rs` plays every lesson again from its recording, and the extended suite plays each of them on
-//! each backend.
-
-use std::process::Command;
+//! real servers.
 
 use replab_report::Report;
 use replab_scenario::Edition;
 
-use crate::support::env::Backend;
+use crate::support::env::{Backend, TestEnv};
 use crate::support::lessons;
 
 /// Plays one lesson and returns its report; panics with the program's output if an expectation fails.
 fn play(lesson: &str, backend: Backend) -> Report {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("report.json");
-    let recording = dir.path().join("lesson.replab");
-    let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
-    replab
-        .args(["play", lesson, "--headless", "--report"])
-        .arg(&file)
-        .arg("--record")
-        .arg(&recording);
-    let out = replab.args(backend.args()).output().unwrap();
+    let env = TestEnv::prepared(backend);
+    let file = env.path().join("report.json");
+    let recording = env.path().join("lesson.replab");
+    let mut replab = env.replab(&["play", lesson, "--headless"]);
+    replab.arg("--report").arg(&file).arg("--record").arg(&recording);
+    let out = replab.output().unwrap();
     let printed = format!(
         "{}\n{}",
         String::from_utf8_lossy(&out.stdout),
@@ -45,20 +39,26 @@ fn play(lesson: &str, backend: Backend) -> Report {
     report
 }
 
-/// A loss and a rewind in containers, and two primaries as processes. All at once: a lesson waits more than it works.
 #[lab_test]
-fn lessons_meet_their_expectations() {
-    let containers = Backend::Docker(18).is_available();
-    let processes = Backend::Process.is_available();
-    std::thread::scope(|scope| {
-        if containers {
-            scope.spawn(|| assert!(play("07", Backend::Docker(18)).writes.lost > 0));
-            scope.spawn(|| assert!(!play("22", Backend::Docker(18)).rejoins.is_empty()));
-        }
-        if processes {
-            scope.spawn(|| assert!(play("23", Backend::Process).timelines.len() > 1));
-        }
-    });
+fn lesson_in_containers_reports_its_lost_writes() {
+    if Backend::Docker(18).is_available() {
+        assert!(play("07", Backend::Docker(18)).writes.lost > 0);
+    }
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn lesson_in_containers_reports_its_rejoin() {
+    if Backend::Docker(18).is_available() {
+        assert!(!play("22", Backend::Docker(18)).rejoins.is_empty());
+    }
+}
+
+#[lab_test]
+fn lesson_as_processes_reports_its_timelines() {
+    if Backend::Process.is_available() {
+        assert!(play("23", Backend::Process).timelines.len() > 1);
+    }
 }
 
 /// SQL in an untrusted lesson can't reach programs, files, server settings or ledger rows.

@@ -240,7 +240,7 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     pair.until_text("pair 1");
     pair.until_text("Set a rule");
     pair.keys("u");
-    notes.until_text("1 pair is stuck at text 1 of rule");
+    notes.until_text("1 pair is stuck at text 1 of rule: pair 1");
     pair.until_text("Your turn");
     for command in ["sql p SELECT 'private'", "thaw s1", "sync any 1 (s1)"] {
         output(&theirs, &["do", command]);

@@ -57,7 +57,7 @@ fn assert_logged(harness: &Harness, text: &str) {
     );
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn archive_faults_leave_writes_unarchived_until_healed() {
     let topology = Topology {
         archive: ArchiveMode::On,

@@ -413,7 +413,7 @@ async fn lesson_07_loss_matches_psql(mut harness: Harness) {
 /// reported once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only:
 /// where an engine stores layers through FUSE, initdb can't fill a directory of a container that was emptied ("File
 /// exists").
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn reinitialised_data_directory_ends_the_run() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else {

@@ -21,7 +21,8 @@ everywhere! { WriterPlan::default();
     detector_countdown_is_accurate_for_a_cut_off_primary
 }
 
-/// Two samples (4 a second), and what a busy machine and a starting `psql` take.
+/// How much earlier than its countdown a timeout may fire: the countdown comes from samples. A busy machine can make it
+/// fire later by any amount, so the bench `reactions` checks that.
 const SLACK: Duration = Duration::from_millis(900);
 
 fn s1(model: Model<'_>) -> &Node {
@@ -76,7 +77,7 @@ async fn noticed(harness: &mut Harness, countdown: TimeoutCountdown, rows: &str)
         countdown.by, countdown.on
     );
     assert!(
-        took.abs_diff(left) < SLACK,
+        took + SLACK > left,
         "{} gave up after {took:?}, not {left:?}",
         countdown.by
     );
@@ -113,6 +114,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says(mut harness: Harness) {
         "1",
         "PostgreSQL still calls it streaming"
     );
+    let sender = harness.model().sender_countdown(s1(harness.model())).unwrap_or(sender);
 
     assert!(matches!(
         harness.model().standby_status(s1(harness.model())).link,
@@ -215,7 +217,7 @@ async fn check_detector_countdown(mut harness: Harness, fault: &str, cause: Fail
     );
     assert!(left < 3_000, "it counts from the last good answer: {left} ms");
     assert!(
-        took.abs_diff(Duration::from_millis(left)) < SLACK,
+        took + SLACK > Duration::from_millis(left),
         "it took {took:?}, not {left} ms"
     );
     harness

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 
 use crate::support::images::engine_or_skip;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A lab whose things are removed at the end, also when the test fails.
 struct Lab {
@@ -247,7 +247,7 @@ async fn system_identifier(port: u16) -> String {
     query(port, "SELECT system_identifier FROM pg_control_system()").await
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_17() {
     if let Some((engine, image)) = engine_or_skip(17).await {
@@ -255,7 +255,7 @@ async fn a_lab_on_17() {
     }
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_18() {
     if let Some((engine, image)) = engine_or_skip(18).await {
@@ -263,7 +263,7 @@ async fn a_lab_on_18() {
     }
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_19() {
     if let Some((engine, image)) = engine_or_skip(19).await {

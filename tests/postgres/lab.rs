@@ -4,10 +4,10 @@ mod locks;
 mod memory;
 mod writers;
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use replab_model::Model;
-use replab_model::commands::{CommandOrigin, Rate};
+use replab_model::commands::Rate;
 use replab_model::lab::messages::WriterPlan;
 use replab_model::nodes::sample::NodeState;
 use replab_model::nodes::sql_result::SessionState;
@@ -140,17 +140,6 @@ async fn quiesce(harness: &mut Harness) -> u64 {
     }
 }
 
-/// Runs a command and waits for its effect. Returns the time from request to observation.
-async fn seen_after(harness: &mut Harness, command: &str, seen: impl Fn(Model) -> bool) -> Duration {
-    let began = Instant::now();
-    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
-    harness.until_true(command, seen).await;
-    let took = began.elapsed();
-    println!("{command}: seen after {} ms", took.as_millis());
-    harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
-    took
-}
-
 /// How many of these rows a node has.
 async fn rows_of(harness: &mut Harness, node: &str, ids: &WriteIds) -> String {
     let ranges = ids.iter().flat_map(|(client, set)| {
@@ -164,54 +153,30 @@ async fn rows_of(harness: &mut Harness, node: &str, ids: &WriteIds) -> String {
         .await
 }
 
-/// The median, so that outliers don't decide.
-fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times[times.len() / 2]
-}
-
-/// Changes the rule so that commits which wait are let go; from the reload, as the server reports it, to the lab
-/// showing them released.
-async fn released_after(harness: &mut Harness, command: &str) -> Duration {
+/// Changes the rule, and waits until the waiting commits have returned.
+async fn release_commits(harness: &mut Harness, command: &str) {
     let waited = acked(harness.model());
-    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
+    harness.command(command).await;
     harness.until_true(command, |m| acked(m) >= waited + 4).await;
-    let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
-
-    // A new session reports when the server last read its configuration.
-    let reload = harness
-        .psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint")
-        .await;
-    let took = shown.saturating_sub(Duration::from_micros(reload.parse().unwrap()));
-    println!("{command}: released {} ms after the reload", took.as_millis());
-    took
 }
 
 async fn rules_and_commits_that_wait(mut harness: Harness) {
-    let mut released = Vec::new();
-    let mut moved = Vec::new();
-    for _ in 0..5 {
-        harness.command("sync first 1 (s1)").await;
-        assert_eq!(
-            harness.psql("p", "SHOW synchronous_standby_names").await,
-            "FIRST 1 (s1)"
-        );
-        harness.until_psql("p", &sender("s1", "sync_state"), "sync").await;
-        harness.command("freeze s1").await;
-        all_clients_wait(&mut harness).await;
-        moved.push(released_after(&mut harness, "sync first 1 (s2)").await);
-        harness.command("sync first 1 (s1)").await;
-        all_clients_wait(&mut harness).await;
-        released.push(released_after(&mut harness, "sync off").await);
-        assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
-        harness.command("thaw s1").await;
-        harness.until_psql("s1", "SELECT 1", "1").await;
-    }
+    harness.command("sync first 1 (s1)").await;
+    assert_eq!(
+        harness.psql("p", "SHOW synchronous_standby_names").await,
+        "FIRST 1 (s1)"
+    );
+    harness.until_psql("p", &sender("s1", "sync_state"), "sync").await;
+    harness.command("freeze s1").await;
+    all_clients_wait(&mut harness).await;
+    release_commits(&mut harness, "sync first 1 (s2)").await;
+    harness.command("sync first 1 (s1)").await;
+    all_clients_wait(&mut harness).await;
+    release_commits(&mut harness, "sync off").await;
+    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
+    harness.command("thaw s1").await;
+    harness.until_psql("s1", "SELECT 1", "1").await;
 
-    println!("released after the reload: {released:?}; where the rule moved on: {moved:?}");
-    // The median, so that a slow moment of the machine doesn't decide.
-    assert!(median(released) < Duration::from_millis(250) && median(moved) < Duration::from_millis(400));
     cancelled_and_terminated(&mut harness).await;
     rules_that_hang(&mut harness).await;
     harness.command("sync any 1 (s1, s2)").await;
@@ -380,21 +345,12 @@ async fn passwords_stay_secret(harness: &mut Harness) {
 
 async fn killed_and_promoted(harness: &mut Harness) {
     let down = |m: Model| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
-    let mut shown = Duration::MAX;
-    let limit = Duration::from_millis(250);
+    harness.command("kill s1").await;
+    harness.until_true("s1 to be shown as down", down).await;
+    assert!(harness.try_psql("s1", "SELECT 1").await.is_err());
+    harness.command("start s1").await;
+    harness.until_psql("p", &sender("s1", "state"), "streaming").await;
 
-    // A slow moment of the machine doesn't decide: the best of a few.
-    for _ in 0..6 {
-        shown = shown.min(seen_after(harness, "kill s1", down).await);
-        assert!(harness.try_psql("s1", "SELECT 1").await.is_err());
-        harness.command("start s1").await;
-        harness.until_psql("p", &sender("s1", "state"), "streaming").await;
-        if shown < limit {
-            break;
-        }
-    }
-
-    assert!(shown < limit, "shown as down only after {} ms", shown.as_millis());
     harness.command("kill p").await;
     harness.command("promote s1").await;
     assert_eq!(harness.psql("s1", "SELECT pg_is_in_recovery()").await, "f");
@@ -411,29 +367,21 @@ async fn killed_and_promoted(harness: &mut Harness) {
         .await;
 }
 
-/// Checks the time from the fault until the lab marks the standby's metrics as stale.
+/// The lab marks the standby's metrics as stale before PostgreSQL notices the fault.
 async fn marked_stale(harness: &mut Harness, fault: &str, fix: &str, standby: &str) {
-    let mut fastest = Duration::MAX;
-    for _ in 0..3 {
-        fastest = fastest.min(seen_after(harness, fault, |m| silent(m, standby)).await);
-        assert_eq!(
-            harness.psql("p", &sender(standby, "state")).await,
-            "streaming",
-            "PostgreSQL knows nothing yet"
-        );
-        harness.command(fix).await;
-        harness
-            .until_true("fresh metrics", |m| {
-                matches!(link(m, standby), LinkStatus::Connected(_))
-            })
-            .await;
-    }
-
-    assert!(
-        fastest < Duration::from_secs(1),
-        "{fault}: called old only after {} ms",
-        fastest.as_millis()
+    harness.command(fault).await;
+    harness.until_true("stale metrics", |m| silent(m, standby)).await;
+    assert_eq!(
+        harness.psql("p", &sender(standby, "state")).await,
+        "streaming",
+        "PostgreSQL knows nothing yet"
     );
+    harness.command(fix).await;
+    harness
+        .until_true("fresh metrics", |m| {
+            matches!(link(m, standby), LinkStatus::Connected(_))
+        })
+        .await;
 }
 
 async fn links_and_faults(mut harness: Harness) {
@@ -502,8 +450,7 @@ async fn reset_restores_the_initial_state(mut harness: Harness) {
     }
 
     harness.command("promote s1").await;
-    let spoiled = harness.command("reset").await;
-    let first = harness.model().shared.bring_up_ms.unwrap();
+    harness.command("reset").await;
     let reported = harness.journal();
     assert!(reported.contains("back in its initial state after"), "{reported}");
     assert!(!reported.contains("went down unexpectedly"), "{reported}");
@@ -534,23 +481,13 @@ async fn reset_restores_the_initial_state(mut harness: Harness) {
     harness.command("verify").await;
     assert_eq!(harness.model().verification.clone().unwrap().verdict.word(), "sound");
 
-    // A reset costs no more than the corresponding startups. Both measurements include the machine's speed.
-    let again = harness.command("reset").await;
-    let up = harness.model().shared.bring_up_ms.unwrap();
-    println!("reset took {spoiled:?}, and {again:?} with nothing broken; {first} and {up} ms of that to come up again");
-    let close = [(spoiled, first), (again, up)]
-        .iter()
-        .any(|(took, up)| *took < Duration::from_millis(up * 3));
-    assert!(
-        close,
-        "reset took {spoiled:?}, and {again:?} again; coming up {first} and {up} ms"
-    );
+    harness.command("reset").await;
     harness.close().await;
 }
 
 /// A killed backend sends no message, the server's other backends get the reason if there is time, and a killed server
 /// isn't reported to have terminated anything.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn session_end_reason_comes_from_the_server() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), steady()).await else {
         return;

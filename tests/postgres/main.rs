@@ -23,7 +23,6 @@ mod lab;
 mod links;
 mod masters;
 mod matrix;
-mod matrix_samples;
 mod mismatches;
 mod oracle;
 mod patroni;

@@ -137,26 +137,26 @@ async fn run(major: u32, seed: u64) {
     harness.close().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_17() {
     run(17, 1).await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_18() {
     run(18, 2).await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_19() {
     run(19, 3).await;
 }
 
 /// 22 more, on each version in turn.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_with_more_seeds() {
     for seed in 4..26 {
@@ -165,7 +165,7 @@ async fn an_independent_reader_counts_the_same_with_more_seeds() {
 }
 
 /// Tables change on all servers while both write: no row comes to a server that lacks a column for it.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn tables_change_everywhere_under_load() {
     let writer = WriterPlan {
@@ -216,7 +216,7 @@ async fn tables_change_everywhere_under_load() {
 }
 
 /// Rows that differ are found, and only those: whatever the databases are set to, in whatever order the columns stand.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn any_table_is_compared() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
@@ -291,7 +291,9 @@ async fn any_table_is_compared() {
         keys,
         ["(0)", "(15077)", "(20000)", "(20001)", "(5000)", "(77)", "(9000)"]
     );
-    assert!(harness.journal().contains(", as (id,"), "{}", harness.journal());
+    let mut columns = found.other_tables[0].columns.clone();
+    columns.sort();
+    assert_eq!(columns, ["b", "d", "f", "i", "id", "n", "v"]);
     harness.command("diff a b bag").await;
     let found = copies(&harness);
     assert_eq!(
@@ -322,7 +324,7 @@ async fn any_table_is_compared() {
 }
 
 /// A column that the user has added to the lab's own table is compared, and kept where rows are repaired.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn rows_are_repaired_with_all_columns() {
     let quiet = WriterPlan {
         paused: true,
@@ -401,7 +403,7 @@ async fn rows_are_repaired_with_all_columns() {
 
 /// One change after the other, each writer having seen what was there: PostgreSQL counts a conflict all the same, and
 /// the lab says what it counted.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn sequential_update_from_another_server_is_not_a_lost_change() {
     let quiet = WriterPlan {
@@ -499,7 +501,7 @@ async fn diverging_orders(harness: &mut Harness, policy: &str) -> Vec<&'static s
 }
 
 /// Which is why `rehearse` has a row for three updates.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     let writer = WriterPlan {
@@ -516,5 +518,17 @@ async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     harness.until_psql("b", "SELECT count(*) FROM replab.items", "1").await;
     assert_eq!(diverging_orders(&mut harness, "last-writer").await, [""; 0]);
     assert_eq!(diverging_orders(&mut harness, "first-writer").await, ["aba", "bab"]);
+    harness.close().await;
+}
+
+#[lab_test]
+async fn harness_reports_a_refused_command_with_several_primaries() {
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
+        return;
+    };
+
+    for refused in ["kill nobody", "sync off", "promote b"] {
+        assert!(harness.try_command(refused).await.is_err(), "{refused}");
+    }
     harness.close().await;
 }

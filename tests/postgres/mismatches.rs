@@ -49,30 +49,30 @@ fn seed_3_in_docker() {
     assert_no_mismatch(Backend::Docker(18), 3);
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn injected_mismatches_are_detected() {
     crate::oracle::injected::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_reader_mismatches_are_detected() {
     crate::oracle::readers::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_application_mismatches_are_detected() {
     crate::oracle::applications::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_mesh_mismatches_are_detected() {
     crate::oracle::mesh::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn mesh_reports_have_no_mismatch() {
     for seed in 1..=3 {

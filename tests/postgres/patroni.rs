@@ -23,13 +23,13 @@ macro_rules! on_both_versions {
             use crate::support::patroni::{INSTALLED, ON_18};
 
             #[ignore = "long: the extended suite runs it"]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn installed() {
                 crate::patroni::run(INSTALLED, $etcd, super::$name).await;
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn on_18() {
                 crate::patroni::run(ON_18, $etcd, super::$name).await;
             }

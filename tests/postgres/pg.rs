@@ -1,7 +1,7 @@
 //! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/facts that the classifier
 //! rests on.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use replab_model::basics::terms::Stream;
 use replab_model::nodes::sample::{Role, Sample};
@@ -244,10 +244,8 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
         "{waiting:?}"
     );
     assert!(!is_visible(&p.control, 1, 1).await);
-    let began = Instant::now();
     p.control.set_sync_standby_names("").await.unwrap();
     assert!(blocked.wait().unwrap().success());
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     assert!(is_visible(&p.control, 1, 1).await);
 }
 
@@ -262,10 +260,8 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
         rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
     }
 
-    let began = Instant::now();
     let error = p.control.sample().await.unwrap_err();
     assert!(matches!(error, ControlError::Timeout(_)), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(3));
     p.control
         .sample()
         .await

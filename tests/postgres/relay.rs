@@ -161,7 +161,7 @@ async fn send(mut to: impl AsyncWrite + Unpin, data: Vec<u8>, seed: u64) {
     to.shutdown().await.unwrap();
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn random_bytes_arrive_whole_through_cuts_and_heals() {
     for seed in 0..6 {
         let (relay, near, far) = connection().await;
@@ -352,7 +352,7 @@ async fn a_relay_outlives_its_upstream_and_follows_it() {
     assert_eq!(relay.stats().opened, 3);
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -385,7 +385,7 @@ async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     assert!(arrives(3, Duration::from_secs(2)).await, "the link was healed");
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn messages_and_round_trips_of_a_real_session_are_counted() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;

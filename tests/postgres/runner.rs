@@ -1,6 +1,7 @@
 //! Runs this binary's tests as libtest would, but with timeouts, skips at run time (`support::skip`) and the options of
 //! the extended suite. Each test has its own process, whose output is shown only if it fails.
 
+mod durations;
 mod postgresql;
 mod stop;
 mod tests;
@@ -10,23 +11,30 @@ use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use libtest_mimic::{Arguments, Completion, Conclusion, Failed, Trial};
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tempfile::TempDir;
 
-use crate::extended::results::{self, Results};
+use self::durations::Durations;
 use crate::extended::{self, items};
 use crate::support::{env, skip};
 
-/// An ordinary test takes seconds. On a new machine it may first download packages and build an image.
-const ORDINARY_TIMEOUT: Duration = Duration::from_mins(10);
+/// Most tests take seconds. On a new machine one may first download packages, build an image or install a toolchain.
+const TIMEOUT: Duration = Duration::from_mins(20);
+/// Tests mostly wait for their servers, so several share a core.
+const TESTS_PER_CORE: usize = 3;
+/// Each test runs several servers, and a Docker engine has only about 30 networks.
+const MAX_THREADS: usize = 12;
 /// The exit code of a run that a signal ended.
 const INTERRUPTED: u8 = 130;
+/// The exit code of a test that an ordinary user can't run.
+const NEEDS_ROOT: u8 = 77;
+const AS_USER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/as-user.sh");
 
 /// A function with `#[lab_test]`.
 pub struct TestFunction {
@@ -52,6 +60,22 @@ impl TestFunction {
     }
 }
 
+/// The body of an async test. It is boxed, so that the runtime's code isn't compiled again for each test.
+type TestFuture = Pin<Box<dyn Future<Output = ()>>>;
+
+pub fn on_one_thread(test: TestFuture) {
+    env::block_on(test);
+}
+
+pub fn on_two_workers(test: TestFuture) {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(test);
+}
+
 /// A test function, or a generated test of the extended suite. It fails by panicking.
 pub struct Test {
     pub name: String,
@@ -72,6 +96,9 @@ struct Options {
     /// Replaces the timeout of each test.
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
+    /// Writes how long each test took to tests/postgres/durations.txt.
+    #[arg(long)]
+    save_durations: bool,
     #[command(flatten)]
     suite: extended::SuiteOptions,
     /// Runs one test in this process.
@@ -103,37 +130,29 @@ impl Options {
 pub fn main() -> ExitCode {
     let options = Options::parse();
     if let Some(name) = &options.child {
-        run_as_child(name);
-        return ExitCode::SUCCESS;
+        return run_as_child(name);
     }
 
-    let mut tests = all_tests();
+    let mut tests = if options.suite.extended {
+        all_tests()
+    } else {
+        test_functions().collect()
+    };
+    durations::sort_longest_first(&mut tests);
+    if options.suite.extended {
+        tests = extended::select(tests, &options.suite);
+    }
+
     let total = tests.len();
     tests.retain(|test| options.selects(test));
-    if options.suite.extended {
-        tests = match extended::select(tests, &options.suite) {
-            Ok(tests) => tests,
-            Err(why) => {
-                eprintln!("error: {why}");
-                return ExitCode::from(2);
-            }
-        };
-    }
-
-    let results = options.suite.extended.then(Results::of_current_commit);
     let selected = tests.len();
-    if let Some(results) = &results
-        && options.suite.resume
-    {
-        tests.retain(|test| !results.has_passed(&test.name));
+    if selected == 0 && options.suite.extended {
+        eprintln!("error: no test of the extended suite matches; --list shows them, and --all-combinations adds more");
+        return ExitCode::from(2);
     }
-    let resumed = selected - tests.len();
 
-    // A test that must run alone holds up all threads, so these come last.
-    tests.sort_by_key(|test| extended::runs_alone(&test.name));
-
-    let runs_any = !tests.is_empty() && !options.libtest.list;
-    let run = Arc::new(Run::new(&options, results, runs_any));
+    let runs_any = selected > 0 && !options.libtest.list;
+    let run = Arc::new(Run::new(&options, runs_any));
     let trials = tests.into_iter().map(|test| trial(test, &run)).collect();
     let args = libtest_arguments(&options);
 
@@ -143,11 +162,13 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
 
-    if selected < total && !options.suite.extended {
+    if selected < total {
         eprintln!("{} tests were filtered out\n", total - selected);
     }
     run.print_skipped();
-    run.finish_extended(&conclusion, resumed);
+    if options.save_durations {
+        durations::save(run.durations.lock().unwrap().clone());
+    }
     if stop::is_requested() {
         return ExitCode::from(INTERRUPTED);
     }
@@ -160,22 +181,25 @@ fn test_functions() -> impl Iterator<Item = Test> {
 
 /// Every test of this binary, sorted by name.
 pub fn all_tests() -> Vec<Test> {
-    let mut tests: Vec<Test> = test_functions().chain(items::all()).collect();
+    let mut tests: Vec<Test> = test_functions().chain(items::generate(|_| true)).collect();
     tests.sort_by(|a, b| a.name.cmp(&b.name));
     tests
 }
 
-fn run_as_child(name: &str) {
-    // Generating tests parses every lesson, which a test function needn't wait for.
+fn run_as_child(name: &str) -> ExitCode {
     let test = test_functions()
+        .chain(items::generate(|lesson| name.contains(lesson)))
         .find(|test| test.name == name)
-        .or_else(|| items::all().into_iter().find(|test| test.name == name))
         .expect("a test of this name");
 
     (test.run)();
+    if skip::asks_for_root() {
+        return ExitCode::from(NEEDS_ROOT);
+    }
     if let Some(why) = skip::take_reasons() {
         fs::write(file_of(&env::run_dir(), name, "skipped"), why).unwrap();
     }
+    ExitCode::SUCCESS
 }
 
 /// The arguments for libtest-mimic. It takes only one filter, so it gets tests that are already filtered.
@@ -184,22 +208,26 @@ fn libtest_arguments(options: &Options) -> Arguments {
     args.filter = None;
     args.skip.clear();
     args.include_ignored |= options.suite.extended;
-    if args.test_threads.is_none()
-        && let Ok(threads) = std::env::var("RUST_TEST_THREADS")
-    {
-        args.test_threads = threads.parse().ok();
-    }
+    args.test_threads.get_or_insert_with(default_threads);
     args
+}
+
+fn default_threads() -> usize {
+    if let Ok(threads) = std::env::var("RUST_TEST_THREADS") {
+        return threads.parse().expect("RUST_TEST_THREADS is a number");
+    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores * TESTS_PER_CORE).min(MAX_THREADS)
 }
 
 fn trial(test: Test, run: &Arc<Run>) -> Trial {
     let run = Arc::clone(run);
     let is_ignored = test.is_ignored;
-    Trial::ignorable_test(test.name.clone(), move || run.run_in_turn(&test)).with_ignored_flag(is_ignored)
+    Trial::ignorable_test(test.name.clone(), move || run.run(&test)).with_ignored_flag(is_ignored)
 }
 
 /// The path of a test's file in `dir`. A test's name may contain `/`, and artifact uploads refuse `:`.
-pub fn file_of(dir: &Path, test: &str, extension: &str) -> PathBuf {
+fn file_of(dir: &Path, test: &str, extension: &str) -> PathBuf {
     let stem = test.replace('/', "+").replace("::", ".");
     dir.join(format!("{stem}.{extension}"))
 }
@@ -211,52 +239,37 @@ struct Run {
     captures: bool,
     /// Replaces the timeout of each test.
     timeout: Option<Duration>,
-    /// No test starts after this.
-    last_start: Option<Instant>,
-    /// Only the extended suite keeps its results.
-    results: Option<Results>,
-    /// A test that must run alone holds the write lock. Every other test holds a read lock.
-    machine: RwLock<()>,
+    /// Whether tests run as an ordinary user, unless they need Docker or root.
+    drops_root: bool,
     /// The number of skipped tests for each reason.
     skipped: Mutex<BTreeMap<String, usize>>,
-    /// The number of tests that would have started after `last_start`.
-    too_late: AtomicUsize,
+    /// How long each test took that passed.
+    durations: Mutex<Durations>,
 }
 
 impl Run {
-    fn new(options: &Options, results: Option<Results>, needs_postgres: bool) -> Self {
+    fn new(options: &Options, needs_postgres: bool) -> Self {
         let dir = tempfile::Builder::new().prefix("replab-tests-").tempdir().unwrap();
-        // Root drops privileges, so the servers' user needs access.
-        fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
+        let is_root = rustix::process::geteuid().is_root();
+        if is_root {
+            // Servers and tests that run as other users need access.
+            fs::set_permissions(dir.path(), Permissions::from_mode(0o1733)).unwrap();
+        }
 
-        let kept_dir = results.as_ref().map_or(dir.path(), Results::dir);
-        let mut environment = vec![(env::RUN_DIR, dir.path().into()), (results::DIR, kept_dir.into())];
+        let mut environment = vec![(env::RUN_DIR, dir.path().into())];
         if needs_postgres {
             environment.extend(postgresql::fetch_if_missing());
         }
 
-        let time_limit = options.suite.minutes.map(Duration::from_mins);
         Self {
             dir,
             environment,
             captures: !(options.libtest.nocapture || options.libtest.show_output || options.no_capture),
             timeout: options.timeout.map(Duration::from_secs),
-            last_start: time_limit.map(|limit| Instant::now() + limit),
-            results,
-            machine: RwLock::default(),
+            // Only the owner of the checkout can write the files that blessing regenerates.
+            drops_root: is_root && options.suite.extended && !extended::is_blessing(),
             skipped: Mutex::default(),
-            too_late: AtomicUsize::default(),
-        }
-    }
-
-    /// Waits until the test may use the machine, and runs it.
-    fn run_in_turn(&self, test: &Test) -> Result<Completion, Failed> {
-        if extended::runs_alone(&test.name) {
-            let _exclusive = self.machine.write();
-            self.run(test)
-        } else {
-            let _shared = self.machine.read();
-            self.run(test)
+            durations: Mutex::default(),
         }
     }
 
@@ -264,14 +277,24 @@ impl Run {
         if stop::is_requested() {
             return Ok(Completion::ignored_with("interrupted"));
         }
-        if self.last_start.is_some_and(|last| Instant::now() >= last) {
-            self.too_late.fetch_add(1, Ordering::Relaxed);
-            return Ok(Completion::ignored_with("no time left"));
+
+        let program = std::env::current_exe()?;
+        if self.drops_root {
+            let mut as_user = Command::new(AS_USER);
+            as_user.arg(&program).env(skip::CAN_RUN_AS_ROOT, "1");
+            if let Some(completion) = self.run_child(test, as_user)? {
+                return Ok(completion);
+            }
         }
 
+        let completion = self.run_child(test, Command::new(program))?;
+        completion.ok_or_else(|| "the test asked for root".into())
+    }
+
+    /// Returns None if the test ended early because it needs root.
+    fn run_child(&self, test: &Test, mut child: Command) -> Result<Option<Completion>, Failed> {
         // Not a pipe, which a leaked process would keep open.
         let log = file_of(self.dir.path(), &test.name, "log");
-        let mut child = Command::new(std::env::current_exe()?);
         child.args(["--child", &test.name]);
         child.envs(self.environment.clone()).stdin(Stdio::null());
         if self.captures {
@@ -279,52 +302,39 @@ impl Run {
             child.stdout(output.try_clone()?).stderr(output);
         }
 
-        match stop::run(&mut child, self.timeout_of(test))? {
-            stop::Outcome::Exited(status) if status.success() => Ok(self.passed_or_skipped(&test.name)),
-            stop::Outcome::Exited(status) => Err(self.failed(&test.name, &log, &status.to_string())),
-            stop::Outcome::TimedOut(timeout) => {
-                let why = format!("timed out after {} s", timeout.as_secs());
-                Err(self.failed(&test.name, &log, &why))
+        let began = Instant::now();
+        let why = match stop::run(&mut child, self.timeout_of(test))? {
+            stop::Outcome::Exited(status) if status.success() => {
+                return Ok(Some(self.passed_or_skipped(&test.name, began.elapsed())));
             }
-            stop::Outcome::Interrupted => Ok(Completion::ignored_with("interrupted")),
-        }
+            stop::Outcome::Exited(status) if status.code() == Some(NEEDS_ROOT.into()) => return Ok(None),
+            stop::Outcome::Interrupted => return Ok(Some(Completion::ignored_with("interrupted"))),
+            stop::Outcome::Exited(status) => status.to_string(),
+            stop::Outcome::TimedOut(timeout) => format!("timed out after {} s", timeout.as_secs()),
+        };
+        Err(keep_failure(&test.name, &log, &why))
     }
 
     fn timeout_of(&self, test: &Test) -> Option<Duration> {
         match self.timeout {
             Some(timeout) => Some(timeout),
-            None if test.is_ignored => extended::timeout(&test.name),
-            None => Some(ORDINARY_TIMEOUT),
+            None if test.is_ignored && extended::is_manual(&test.name) => None,
+            None => Some(TIMEOUT),
         }
     }
 
-    fn passed_or_skipped(&self, test: &str) -> Completion {
+    fn passed_or_skipped(&self, test: &str, took: Duration) -> Completion {
         if let Ok(why) = fs::read_to_string(file_of(self.dir.path(), test, "skipped")) {
             *self.skipped.lock().unwrap().entry(why.clone()).or_default() += 1;
             return Completion::ignored_with(format!("skipped: {why}"));
         }
 
-        if let Some(results) = &self.results {
-            results.record_pass(test);
-        }
+        self.durations.lock().unwrap().insert(test.to_owned(), took.as_secs());
         Completion::Completed
     }
 
-    fn failed(&self, test: &str, log: &Path, why: &str) -> Failed {
-        let output = fs::read(log).unwrap_or_default();
-        let message = format!("{}{why}", String::from_utf8_lossy(&output));
-        if let Some(results) = &self.results {
-            results.record_failure(test, &message);
-        }
-        message.into()
-    }
-
-    fn skipped_count(&self) -> usize {
-        self.skipped.lock().unwrap().values().sum()
-    }
-
     fn print_skipped(&self) {
-        let count = self.skipped_count();
+        let count: usize = self.skipped.lock().unwrap().values().sum();
         if count == 0 {
             return;
         }
@@ -335,27 +345,15 @@ impl Run {
         }
         eprintln!();
     }
+}
 
-    /// Ends a run of the extended suite with its summary. `resumed` tests had passed in an earlier run.
-    fn finish_extended(&self, conclusion: &Conclusion, resumed: usize) {
-        let Some(results) = &self.results else { return };
-        if extended::is_blessing() {
-            results.write_faults_page();
-        }
+/// Saves the output of a failed test in `target/tmp/failures`, where it can be read before the run has ended.
+fn keep_failure(test: &str, log: &Path, why: &str) -> Failed {
+    let output = fs::read(log).unwrap_or_default();
+    let message = format!("{}{why}", String::from_utf8_lossy(&output));
 
-        let too_late = self.too_late.load(Ordering::Relaxed);
-        if too_late > 0 {
-            eprintln!("no time left for {too_late} tests");
-        }
-
-        let passed = conclusion.num_passed as usize + resumed;
-        let failed = conclusion.num_failed;
-        let skipped = self.skipped_count();
-        let not_run = conclusion.num_ignored as usize - skipped;
-        eprintln!(
-            "extended suite at {}: {passed} passed ({resumed} resumed), {failed} failed, {skipped} skipped, \
-             {not_run} not run",
-            results.commit()
-        );
-    }
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("failures");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(file_of(&dir, test, "log"), &message).unwrap();
+    message.into()
 }

@@ -131,7 +131,7 @@ async fn a_slot_from_reserved_to_lost(mut harness: Harness) {
 }
 
 /// A cascaded standby that rejoins follows the primary, and its former upstream retains no WAL for it.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn rejoined_standby_leaves_no_slot_behind() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
@@ -163,7 +163,7 @@ async fn rejoined_standby_leaves_no_slot_behind() {
 }
 
 /// The lab's own slots follow a handover; those of other programs stay where they are, and that is reported.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn external_slots_stay_and_are_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
@@ -199,7 +199,7 @@ async fn external_slots_stay_and_are_reported() {
 }
 
 /// `sync_replication_slots` stays as a user set it, so a failover slot outlives one handover after another.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_failover_slot_outlives_two_handovers() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
@@ -284,13 +284,13 @@ async fn rebuilt(harness: &mut Harness) {
     until_status(harness, "reserved").await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_idle_slot_is_lost_on_18() {
     an_idle_slot_is_lost(18).await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_idle_slot_is_lost_on_19() {
     an_idle_slot_is_lost(19).await;
@@ -422,7 +422,7 @@ async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
 
 /// pg_receivewal under the name of a standby: PostgreSQL counts it for the rule, so both standbys may freeze and
 /// commits return; the lab says so, guarantees nothing meanwhile, and doesn't take it for the standby.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let topology = Topology::primary_with_standbys(2);
@@ -502,7 +502,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
 }
 
 /// pg_receivewal under a name of its own: PostgreSQL counts it like a standby, but it has nothing to replay.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_that_is_no_node_confirms_commits() {
     let topology = Topology::primary_with_standbys(1);

@@ -45,7 +45,7 @@ fn picture(model: Model, width: u16, height: u16) -> String {
 }
 
 /// The clients stay on p under its rule, cut off from both standbys, and s1 is promoted over there.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     let Some(mut harness) = lab().await else { return };
@@ -126,7 +126,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
 
 /// ANY 1 with one of two cut off continues: a hundred writes a second, and no commit is reported to wait, or to wait
 /// for the one that is gone.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     let Some(mut harness) = lab().await else { return };
@@ -165,7 +165,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
 }
 
 /// Killed behind a cut: the upstream isn't notified, and continues listing it.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
     let Some(mut harness) = lab().await else { return };
     let row = "SELECT state FROM pg_stat_replication WHERE application_name = 's1'";
@@ -201,7 +201,7 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
 }
 
 /// There and back again, as fast as commands can be given: what was seen before the first doesn't refuse the second.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn a_switchover_is_undone_at_once() {
     let Some(mut harness) = lab().await else { return };
     for (to, from) in [("s1", "p"), ("p", "s1"), ("s2", "p"), ("p", "s2")] {

@@ -28,7 +28,7 @@ fn ack_times(recording: &[u8]) -> BTreeMap<String, Stamp> {
     times
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("failover.replab");

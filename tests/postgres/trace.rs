@@ -139,7 +139,7 @@ async fn traces_obey_their_links(mut harness: Harness) {
 
 crate::everywhere! { WriterPlan::default(); traces_obey_their_links; }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn sidecar_relays_trace_on_one_clock() {
     let topology = Topology::primary_with_standbys(2);
@@ -220,19 +220,19 @@ async fn check_seeds(seeds: Range<u64>) {
     harness.close().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn ok_never_precedes_the_required_replies() {
     check_seeds(0..6).await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn ok_never_precedes_the_required_replies_for_200_seeds() {
     check_seeds(0..200).await;
 }
 
 /// Each way in which a blocked commit ends, and what the trace then says.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocked_commits_end_in_every_way() {
     let topology = Topology::primary_with_standbys(2);
@@ -298,7 +298,7 @@ async fn commit_lsn_is_the_servers(mut harness: Harness) {
 
 crate::everywhere! { WriterPlan::default(); ; commit_lsn_is_the_servers }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn direct_links_show_only_the_client() {
     if !Firewall::is_available() {

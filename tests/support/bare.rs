@@ -40,5 +40,5 @@ pub fn may_mount() -> bool {
         .args(["--mount", "true"])
         .status()
         .is_ok_and(|status| status.success());
-    super::skip::require(may, "needs root, for a mount namespace")
+    super::skip::require_privileged(may, "needs root, for a mount namespace")
 }

@@ -17,7 +17,7 @@ const MESSAGE_PREFIX: &str = "engine.sh: ";
 const UNTESTED: &str = "it needs control groups of the first kind";
 /// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their
 /// lists 45 s and them 150 s), unpacked, and an image.
-const LIMIT: &str = "480";
+const LIMIT: &str = "900";
 
 /// Where the packages and the engines' data are kept between runs.
 fn cache_dir() -> PathBuf {
@@ -60,11 +60,6 @@ pub fn in_terminal(engine: &str, env: &TestEnv, script: &str, size: (u16, u16)) 
     Terminal::start_program(env, &more, script_args(engine, script), size)
 }
 
-/// Runs one engine at a time: lessons have deadlines, and concurrent engines would starve them.
-pub fn lock() -> std::fs::File {
-    super::env::lock("engines")
-}
-
 /// The script that brings this engine up, with what it shall run: `$0` is the program.
 fn script_args(engine: &str, script: &str) -> Vec<String> {
     let far = REMOTE.into_iter().find(|(name, _)| *name == engine);
@@ -89,7 +84,6 @@ pub fn run(engine: &str, script: &str) -> Option<Output> {
     }
 
     let env = TestEnv::prepared(Backend::Docker(18));
-    let _turn = lock();
     let output = on_engine(engine, &env, script, &[]).output().expect("timeout and bash");
     if let Some(why) = skip_reason(output.status, &String::from_utf8_lossy(&output.stderr)) {
         skip(&why);
@@ -103,7 +97,7 @@ pub fn skip(why: &str) {
     let skip = if why == UNTESTED {
         super::skip::skip_even_on_ci
     } else {
-        super::skip::skip
+        super::skip::skip_without_privileges
     };
     skip(&format!("needs another engine: {why}"));
 }

@@ -34,7 +34,7 @@ impl Firewall {
     /// Whether a firewall can be set up here.
     pub fn is_available() -> bool {
         let there = rustix::process::geteuid().is_root() && iptables("-I", "none-such") && iptables("-D", "none-such");
-        super::skip::require(there, "needs root and iptables")
+        super::skip::require_privileged(there, "needs root and iptables")
     }
 
     /// Waits for the network of a starting lab and blocks it. To block it before it is used, reach the engine through a

@@ -18,6 +18,7 @@ use replab_model::basics::ids::OpId;
 use replab_model::commands::admit::check_admission;
 use replab_model::commands::{Command, CommandOrigin};
 use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::lab::routing::request_command;
 use replab_model::lessons::script::Script;
 use replab_model::nodes::topology::Topology;
 use replab_model::{Lab, LabStage, Model, NodeName};
@@ -325,10 +326,11 @@ impl Harness {
     /// The same for one that may fail.
     pub async fn try_command(&mut self, text: &str) -> Result<Duration, String> {
         let command: Command = text.parse().unwrap_or_else(|e| panic!("{text}: {e}"));
-        // Each group validates the command separately; a refusal then appears in the journal.
         if self.session.lab.group_count() == 1 {
             check_admission(self.model(), &command)?;
         }
+        // A command that is refused at once starts no operation. A copy of the model gives the reason.
+        request_command(&mut self.session.lab.clone(), command.clone(), CommandOrigin::User)?;
 
         let first = self.model().shared.next_op;
         let began = Instant::now();
@@ -604,7 +606,7 @@ impl Harness {
 
 /// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name(harness: Harness)`, on
 /// a primary with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite
-/// plays all of them, on 17, 18 and 19, too.
+/// plays the others, and repeats some in containers (`extended/repeats.rs`).
 #[macro_export]
 macro_rules! everywhere {
     ($writer:expr; $($name:ident)*; $($long:ident)*) => {
@@ -623,7 +625,7 @@ macro_rules! on_backends {
             use replab_model::nodes::topology::Topology;
 
             #[$processes]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn as_processes() {
                 if let Some(harness) = Harness::of_processes(Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -631,7 +633,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn in_docker_17() {
                 if let Some(harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -639,7 +641,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn in_docker_18() {
                 if let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -647,7 +649,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(multi_thread)]
             async fn in_docker_19() {
                 if let Some(harness) = Harness::in_docker(19, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;

@@ -4,20 +4,20 @@
 
 use replab_runtime::docker::{self, Engine, Image, ImageChoice, why_image_cannot_be_built};
 
-use super::skip::skip;
+use super::skip::skip_without_privileges;
 
 /// The engine and the built image of this version, or None after skipping the test.
 pub async fn engine_or_skip(major: u32) -> Option<(Engine, Image)> {
     engine_and_image(major)
         .await
-        .inspect_err(|why| skip(&format!("needs Docker: {why}")))
+        .inspect_err(|why| skip_without_privileges(&format!("needs Docker: {why}")))
         .ok()
 }
 
 /// Whether no image can be built here; the test is then skipped.
 pub fn no_builds() -> bool {
     let why = why_image_cannot_be_built(&ImageChoice::default());
-    why.inspect(|why| skip(&format!("needs to build an image: {why}")))
+    why.inspect(|why| skip_without_privileges(&format!("needs to build an image: {why}")))
         .is_some()
 }
 

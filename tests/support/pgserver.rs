@@ -23,7 +23,7 @@ use super::env::{lock, run_dir};
 use super::skip::require;
 
 /// How long a server may take to answer on a busy machine.
-pub const START: Duration = Duration::from_secs(20);
+pub const START: Duration = Duration::from_mins(1);
 
 /// The programs that replab finds. Fetched ones are on the PATH of each test.
 static PROGRAMS: LazyLock<Option<Programs>> = LazyLock::new(|| Programs::find(None, None).ok());
@@ -118,8 +118,11 @@ impl Lab {
     /// Makes a template (once a run) and a lab with new passwords; None when there is no PostgreSQL.
     pub fn new() -> Option<Self> {
         let bin = programs_or_skip()?;
-        let key = TemplateKey::load_or_create(&run_dir()).unwrap();
-        let template = run_dir().join("template");
+        // The tests of one run may belong to two users.
+        let shared = run_dir().join(format!("user-{}", rustix::process::geteuid().as_raw()));
+        fs::create_dir_all(&shared).unwrap();
+        let key = TemplateKey::load_or_create(&shared).unwrap();
+        let template = shared.join("template");
         {
             let _turn = lock("template");
             if !template.exists() {

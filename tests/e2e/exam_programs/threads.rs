@@ -175,6 +175,7 @@ fn examine(seed: u64) -> String {
 }
 
 #[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn a_dead_thread_is_found_as_plain_sql_finds_it() {
     if Backend::Process.is_available() {
         examine_seeds(1..4, examine);

@@ -128,6 +128,7 @@ fn release_tells_the_version_where_apt_has_no_lists() {
 }
 
 #[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
     let Some(env) = mock_apt_env() else { return };
     let missing = |machine: &str| {
@@ -248,6 +249,7 @@ fn working_lab_without_docker_prints_no_error_or_advice() {
 }
 
 #[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn missing_time_zone_data_is_named() {
     let Some(env) = mock_apt_env() else { return };
     if !require(
@@ -379,6 +381,7 @@ fn real_micromamba_writes_only_into_the_cache() {
 
 /// System V segments are counted in a namespace of their own. macOS has no `/proc/sysvipc`, and only 32 segments.
 #[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn no_shared_memory_is_left_where_proc_does_not_list_it() {
     let Some(env) = bare_env() else { return };
     let lesson = env.path().join("short.toml").display().to_string();

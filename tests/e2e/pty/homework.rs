@@ -171,7 +171,7 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
 
     let mut again = start(&env, "hw.toml", "S0");
     assert_eq!(again.exit(), 2);
-    again.until_text("exists");
+    again.until_text("--hand-in");
     let table = teacher(&env, "grade in --lesson hw.toml");
     assert!(
         table.matches("1/2 (not finished)").count() == 3 && table.contains(" 0 flagged"),

@@ -61,7 +61,7 @@ impl Lab {
     }
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn maintenance_does_not_restart_the_container() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
@@ -102,7 +102,7 @@ async fn maintenance_does_not_restart_the_container() {
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn failures_in_a_held_container_are_reported() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
@@ -147,7 +147,8 @@ async fn failures_in_a_held_container_are_reported() {
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
+#[ignore = "long: the extended suite runs it"]
 async fn a_server_from_a_shell_is_supervised_like_any_other() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
     // pg_ctl returns just before the postmaster exits.
@@ -188,7 +189,7 @@ async fn a_server_from_a_shell_is_supervised_like_any_other() {
 }
 
 /// A node's first files and the script of a program survive the closing of their connections.
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn input_survives_an_engine_that_drops_data_on_close() {
     let Some((engine, image)) = engine_or_skip(18).await else {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::skip::require;
+use crate::support::skip::require_privileged;
 
 const WATCH: &str = include_str!("../../../src/runtime/docker/watch_resets.sh");
 const REACHED: Option<i32> = Some(10);
@@ -19,7 +19,7 @@ fn exit_code(script: &str) -> Option<i32> {
 /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
 #[lab_test]
 fn watch_script_detects_refused_connections() {
-    if !require(
+    if !require_privileged(
         exit_code("ip link set lo up") == Some(0),
         "needs a user namespace and the program ip",
     ) {

@@ -1,7 +1,5 @@
 //! An engine that disconnects and reconnects.
 
-use std::time::{Duration, Instant};
-
 use replab_model::NodeName;
 use replab_model::nodes::sample::NodeState;
 use replab_runtime::docker::{self, Engine};
@@ -26,7 +24,7 @@ pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab
     (lab, proxy, p)
 }
 
-#[lab_test(flavor = "multi_thread")]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn lost_engine_is_reported_and_states_refresh_afterwards() {
     let Some((engine, image)) = engine_or_skip(17).await else {
@@ -36,15 +34,12 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
     let (mut lab, mut proxy, p) = behind_proxy(&engine, &image).await;
     let away = |event: &RuntimeEvent| matches!(event, RuntimeEvent::Engine(Some(_)));
     for answers in [true, false] {
-        let cut = Instant::now();
         proxy.cut();
         if !answers {
             proxy.open(false);
         }
 
         lab.until(away).await;
-        println!("a lost engine was reported after {:?}", cut.elapsed());
-        assert!(cut.elapsed() < Duration::from_secs(2), "too late: {:?}", cut.elapsed());
         if !answers {
             proxy.cut();
             lab.bare

@@ -10,16 +10,12 @@ use replab_pg::versions::major_of;
 use replab_report::Report;
 use replab_scenario::{SHIPPED, Scenario};
 
-use super::{ROOT, is_blessing, results};
-use crate::matrix::cell::{self, RECOVERY_LIMIT_MS, backend_name};
-use crate::matrix::faults::{self, FAULTS, MODES, Mode};
-use crate::matrix::page;
-use crate::runner::Test;
+use super::{ROOT, is_blessing};
+use crate::matrix::cell::{self, backend_name};
+use crate::matrix::faults::{self, FAULTS, MODES};
+use crate::runner::{Test, on_two_workers};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::{engines, lessons, patroni, skip};
-
-/// The test that lints the program for macOS.
-pub const MACOS_LINTS: &str = "macos/clippy";
 
 const DOCKER: Backend = Backend::Docker(18);
 /// Lessons are played on these too, but exercises aren't.
@@ -43,16 +39,17 @@ const OTHER_ENGINES: [(&str, &[&str]); 7] = [
     ("podman-4", &["07", "22"]),
 ];
 
-pub fn all() -> Vec<Test> {
+/// Parsing a lesson takes time, so the tests of `lesson/` are generated only for the lessons that are wanted.
+pub fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
     let mut tests = vec![Test {
-        name: MACOS_LINTS.to_owned(),
+        name: "macos/clippy".to_owned(),
         is_ignored: true,
         run: Box::new(lint_for_macos),
     }];
     tests.extend(matrix_tests());
     tests.extend(seeded_tests());
 
-    for (lesson, _) in SHIPPED {
+    for (lesson, _) in SHIPPED.iter().filter(|(lesson, _)| is_wanted(lesson)) {
         tests.extend(lesson_tests(lesson));
     }
 
@@ -93,12 +90,14 @@ fn lesson_with_number(number: &str) -> &'static str {
 
 fn matrix_tests() -> Vec<Test> {
     let mut tests = Vec::new();
-    for backend in page::BACKENDS {
-        for fault in FAULTS {
-            if MODES.iter().any(|mode| page::exists(backend, fault, mode)) {
-                let key = fault.key;
-                let name = format!("matrix/{}/{key}", backend_name(backend));
-                tests.push(test_on(backend, name, move |_| play_in_all_modes(backend, key)));
+    for backend in [Backend::Process, DOCKER] {
+        for mode in MODES {
+            let faults = FAULTS.iter().filter_map(|fault| faults::fault(fault.key, mode));
+            for fault in faults.filter(|fault| cell::exists(backend, fault, mode)) {
+                let name = format!("matrix/{}/{}/{}", backend_name(backend), fault.key, mode.name);
+                tests.push(test_on(backend, name, move |_| {
+                    on_two_workers(Box::pin(cell::play(backend, fault, mode)));
+                }));
             }
         }
     }
@@ -113,7 +112,9 @@ fn seeded_tests() -> Vec<Test> {
             tests.push(test_on(backend, name, move |env| run_chaos(env, seed, &[])));
 
             let name = format!("oracle/{}/{seed:02}", backend_name(backend));
-            tests.push(test_on(backend, name, move |_| run_oracle(backend, seed)));
+            tests.push(test_on(backend, name, move |_| {
+                on_two_workers(Box::pin(run_oracle(backend, seed)));
+            }));
         }
 
         let name = format!("masters/docker-18/{seed:02}");
@@ -204,7 +205,6 @@ fn play_on_engine(env: &TestEnv, engine: &str, lesson: &str) {
     replab.arg("--report").arg(&report).args(env.backend.args());
     replab.stdout(log.try_clone().unwrap()).stderr(log);
 
-    let _turn = engines::lock();
     let status = replab.status().unwrap();
     let output = fs::read_to_string(log_path).unwrap();
     print!("{output}");
@@ -229,34 +229,25 @@ fn read_sound_report(file: &Path, backend: Backend) -> Report {
     report
 }
 
-fn play_in_all_modes(backend: Backend, fault: &'static str) {
-    let has_cell = |mode: &&Mode| faults::fault(fault, mode).is_some_and(|fault| page::exists(backend, fault, mode));
-    let mut slow = Vec::new();
-    for mode in MODES.iter().filter(has_cell) {
-        println!("mode {}", mode.name);
-        let cell = on_two_threads(cell::play(backend, fault, mode.name)).expect("the backend is available");
-        results::save_cell(&cell);
-        if cell.recovery_ms > RECOVERY_LIMIT_MS {
-            slow.push(format!("{}: recovered only after {} ms", mode.name, cell.recovery_ms));
-        }
-    }
-    assert!(slow.is_empty(), "{}", slow.join("\n"));
-}
-
 fn run_chaos(env: &TestEnv, seed: u32, more_args: &[&str]) {
     let mut replab = env.replab(&["chaos", "--seed", &seed.to_string(), "--for", "1m"]);
     // Chaos that fails leaves its scenario in the current directory.
-    replab.args(more_args).current_dir(results::kept_dir());
+    replab.args(more_args).current_dir(env!("CARGO_TARGET_TMPDIR"));
     assert_succeeds(&mut replab);
 }
 
-fn run_oracle(backend: Backend, seed: u32) {
+async fn run_oracle(backend: Backend, seed: u32) {
     let played = crate::oracle::play::play(backend, seed.into(), ORACLE_ROUNDS);
-    let tally = on_two_threads(played).expect("the backend is available");
+    let tally = played.await.expect("the backend is available");
     assert!(tally.findings.is_empty(), "{}", tally.findings.join("\n"));
 }
 
 fn lint_for_macos() {
+    // Cargo's downloads are in the home directory of the user who started the suite.
+    if !skip::require_invoking_user() {
+        return;
+    }
+
     let has_client = Command::new("micromamba").arg("--version").output().is_ok();
     if skip::require(has_client, "needs micromamba") {
         let script = Path::new(ROOT).join(".ci/macos-lints");
@@ -269,14 +260,4 @@ fn lint_for_macos() {
 fn assert_succeeds(command: &mut Command) {
     let status = command.status().unwrap();
     assert!(status.success(), "{command:?}: {status}");
-}
-
-/// Runs a future to its end, with two worker threads for the labs that it starts.
-fn on_two_threads<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(future)
 }

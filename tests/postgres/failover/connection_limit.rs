@@ -39,7 +39,7 @@ async fn fill(harness: &Harness, node: &str) -> Vec<Client> {
     }
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn a_full_primary_counts_as_alive() {
     let quiet = WriterPlan {
         paused: true,

@@ -75,7 +75,7 @@ async fn node_without_wal_for_rewind_is_rebuilt(mut harness: Harness) {
 }
 
 /// A node killed while its rows are being counted keeps them: nothing is concluded or discarded.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn node_killed_during_counting_keeps_its_rows() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else {
@@ -251,7 +251,7 @@ async fn promotion_overrides_what_holds_replay_back(mut harness: Harness) {
 }
 
 /// If the old primary can't be fenced, no standby is promoted: it may still acknowledge writes.
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn no_promotion_without_fencing() {
     let topology = replab_model::nodes::topology::Topology::primary_with_standbys(2);

@@ -10,7 +10,7 @@ fn logged(model: Model, text: &str) -> bool {
     model.shared.journal.entries().any(|entry| entry.text.contains(text))
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocking_session_is_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(0), WriterPlan::default()).await

@@ -7,7 +7,7 @@ use crate::support::harness::Harness;
 
 const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM generate_series(1, 900000)";
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn out_of_memory_query_is_reported() {
     let quiet = WriterPlan {

@@ -303,12 +303,12 @@ async fn run(major: u32, seed: u64, operations: u32) {
     run.servers.lab.close().await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn dumps_agree_with_what_is_reported() {
     run(18, 1, 4).await;
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn dumps_agree_with_what_is_reported_with_more_seeds() {
     for seed in 2..5 {

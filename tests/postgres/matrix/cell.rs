@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
@@ -17,51 +17,34 @@ use replab_model::nodes::topology::Topology;
 use replab_model::replication::status::LinkStatus;
 use replab_model::work::ledger::{WriteIds, ids_union};
 use replab_model::{Model, Stamp};
-use serde::{Deserialize, Serialize};
 
-use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom, fault, mode};
-use super::page;
+use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
 
 const CLIENTS: u32 = 4;
+/// Where commits continue, more than this many are acknowledged before recovery begins.
+const WRITES_DURING_FAULT: u64 = 100;
 /// Sender and receiver timeouts of the lab: what a silent standby costs under FIRST.
 const TIMEOUT: &str = "3s";
-/// Clients are observed for this long, or until commits resume if they stall while the primary is healthy.
+/// Clients are observed for at least this long after the lab shows the fault.
 const WINDOW: Duration = Duration::from_millis(1_500);
-/// But no longer than this.
-const MAX_WINDOW: Duration = Duration::from_secs(8);
-/// A gap in acknowledgements that machine load doesn't explain.
-const GAP_MS: u64 = 1_200;
-/// Recovery deadline on a busy machine, including a new base backup. The extended suite runs alone and allows
-/// [`RECOVERY_LIMIT_MS`].
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// What the extended suite allows.
-pub const RECOVERY_LIMIT_MS: u64 = 10_000;
-/// Timeout for a whole cell.
-const CELL_TIMEOUT: Duration = Duration::from_secs(90);
+/// Commits that are expected to block are observed for this much longer, which outlasts [`TIMEOUT`].
+const BLOCKED_WINDOW: Duration = Duration::from_secs(3);
+/// A commit that the server lists in the wait event `SyncRep` at this age has stalled.
+const STALL_US: i64 = 1_500_000;
 
 /// The result of one fault in one mode.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Cell {
-    pub fault: String,
-    pub mode: String,
-    #[serde(rename = "ground")]
-    pub backend: String,
-    #[serde(rename = "sight")]
-    pub symptom: Symptom,
-    /// The longest time without an acknowledgement while the clients were watched.
-    pub silence_ms: u64,
-    /// Acknowledged in all.
-    pub acked: u64,
-    /// Writes without an answer.
-    pub unknown: u64,
-    /// Acknowledged and not on the primary afterwards: as the lab says, and as `psql` counts.
-    pub lost: u64,
+#[derive(Debug)]
+struct Cell {
+    fault: &'static str,
+    symptom: Symptom,
     /// The lab's messages before recovery, with numbers removed.
-    #[serde(rename = "said")]
-    pub messages: Vec<String>,
-    /// From the first recovery command to streaming standbys and acknowledged writes.
-    #[serde(rename = "mended_ms")]
-    pub recovery_ms: u64,
+    messages: Vec<String>,
+}
+
+/// Whether the matrix has this cell on this backend. As processes a lab may have PostgreSQL 15, which several primaries
+/// can't use.
+pub fn exists(backend: Backend, fault: &MatrixFault, mode: &Mode) -> bool {
+    backend != Backend::Process || !(mode.has_masters() || matches!(fault.injection, Injection::Engine))
 }
 
 pub fn backend_name(backend: Backend) -> String {
@@ -74,10 +57,8 @@ pub fn backend_name(backend: Backend) -> String {
     }
 }
 
-/// Plays one, on a lab of its own; None where this backend hasn't what the fault needs.
-pub async fn play(backend: Backend, fault_key: &str, mode_name: &str) -> Option<Cell> {
-    let mode = mode(mode_name);
-    let row = fault(fault_key, mode)?;
+/// Plays one cell on a lab of its own. The backend must be available.
+pub async fn play(backend: Backend, row: &'static MatrixFault, mode: &'static Mode) {
     let topology = || {
         let mut topology = if mode.has_masters() {
             Topology::with_primaries(3, 0)
@@ -101,39 +82,27 @@ pub async fn play(backend: Backend, fault_key: &str, mode_name: &str) -> Option<
         ..WriterPlan::default()
     };
     let mut on = CellRun {
-        backend,
         row,
         mode,
         proxy: None,
         client: RefCell::default(),
         sessions: None,
     };
-    match (backend, &row.injection) {
-        _ if !page::exists(backend, row, mode) => None,
+    let harness = match (backend, &row.injection) {
         (Backend::Patroni(_), _) => unreachable!("the matrix has no such backend"),
-        (Backend::Process, _) => {
-            let harness = Harness::of_processes(topology(), writer()).await?;
-            Some(with_timeout(on.run(harness)).await)
-        }
+        (Backend::Process, _) => Harness::of_processes(topology(), writer()).await.unwrap(),
         (Backend::Docker(major), Injection::Engine) => {
-            let (harness, proxy) = Harness::in_docker_via_proxy(major, topology(), writer()).await?;
+            let (harness, proxy) = Harness::in_docker_via_proxy(major, topology(), writer()).await.unwrap();
             on.proxy = Some(proxy);
-            Some(with_timeout(on.run(harness)).await)
+            harness
         }
-        (Backend::Docker(major), _) => {
-            let harness = Harness::in_docker(major, topology(), writer()).await?;
-            Some(with_timeout(on.run(harness)).await)
-        }
-    }
-}
-
-async fn with_timeout(cell: impl Future<Output = Cell>) -> Cell {
-    tokio::time::timeout(CELL_TIMEOUT, cell).await.expect("something hangs")
+        (Backend::Docker(major), _) => Harness::in_docker(major, topology(), writer()).await.unwrap(),
+    };
+    on.run(harness).await;
 }
 
 /// A cell as it is played.
 struct CellRun {
-    backend: Backend,
     row: &'static MatrixFault,
     mode: &'static Mode,
     proxy: Option<EngineProxy>,
@@ -146,33 +115,24 @@ const SESSIONS: &str =
     "SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity WHERE application_name LIKE 'replab writer%'";
 
 impl CellRun {
-    async fn run(&mut self, mut harness: Harness) -> Cell {
+    async fn run(&mut self, mut harness: Harness) {
         let mode = self.mode;
         self.apply_mode(&mut harness, mode).await;
         let began = harness.model().shared.now;
         self.inject(&mut harness).await;
         let symptom = self.watch(&mut harness).await;
-        let client = self.client.take();
 
         let messages = warnings_since(harness.model(), began);
-        let recovery_ms = self.recover(&mut harness).await;
-        let lost = if mode.has_masters() {
-            self.verify_copies(&mut harness).await
+        self.recover(&mut harness).await;
+        if mode.has_masters() {
+            self.verify_copies(&mut harness).await;
         } else {
-            self.verify(&mut harness, mode).await
-        };
-        let counts = harness.model().ledger.counts();
+            self.verify(&mut harness, mode).await;
+        }
         let cell = Cell {
-            fault: self.row.key.to_owned(),
-            mode: mode.name.to_owned(),
-            backend: backend_name(self.backend),
+            fault: self.row.key,
             symptom,
-            silence_ms: client.silence_ms,
-            acked: counts.acked,
-            unknown: counts.unknown,
-            lost,
             messages,
-            recovery_ms,
         };
         println!("{cell:?}");
         assert_eq!(
@@ -190,7 +150,6 @@ impl CellRun {
             harness.journal()
         );
         harness.close().await;
-        cell
     }
 
     /// Asserts that the required messages appeared, and that waiting commits are reported only where possible.
@@ -321,15 +280,21 @@ impl CellRun {
     async fn watch(&self, harness: &mut Harness) -> Symptom {
         let on_sample = |m: Model| self.client.borrow_mut().observe(m);
         harness.during(tokio::time::sleep(WINDOW), on_sample).await;
-        // Where the primary itself is healthy and a standby is left, PostgreSQL gives up on the silent one in the end.
-        let hopeless = self.row.recovery.first() == Some(&"failover");
-        let end = Instant::now() + MAX_WINDOW;
-        while !hopeless && !self.client.borrow().is_served() && Instant::now() < end {
-            harness
-                .during(tokio::time::sleep(Duration::from_millis(20)), on_sample)
-                .await;
+
+        // A busy machine delays acknowledgements, so the test waits for those that it expects.
+        let acked_before = harness.model().ledger.counts().acked;
+        if matches!(self.row.symptom(self.mode), Symptom::Waits | Symptom::Ends) {
+            harness.during(tokio::time::sleep(BLOCKED_WINDOW), on_sample).await;
+        } else {
+            let is_served = |m: Model| {
+                on_sample(m);
+                m.ledger.counts().acked > acked_before + WRITES_DURING_FAULT
+            };
+            harness.until_true("writes during the fault", is_served).await;
         }
-        let mut symptom = self.client.borrow().symptom();
+
+        let is_served = harness.model().ledger.counts().acked > acked_before;
+        let mut symptom = self.client.borrow().symptom(is_served);
         if let Some(before) = &self.sessions
             && matches!(symptom, Symptom::Continues | Symptom::Pauses)
             && harness.psql(self.nodes()[0], SESSIONS).await != *before
@@ -340,8 +305,7 @@ impl CellRun {
         symptom
     }
 
-    async fn recover(&mut self, harness: &mut Harness) -> u64 {
-        let began = Instant::now();
+    async fn recover(&mut self, harness: &mut Harness) {
         if let Some(proxy) = &mut self.proxy {
             proxy.open(true);
             harness
@@ -352,19 +316,11 @@ impl CellRun {
             harness.command(command).await;
         }
         self.until_healthy(harness, false).await;
-        let took = began.elapsed();
-        assert!(
-            took < RECOVERY_TIMEOUT,
-            "recovered only after {} ms\n{}",
-            took.as_millis(),
-            harness.journal()
-        );
         assert_eq!(harness.model().faults(), [], "no fault remains");
-        took.as_millis() as u64
     }
 
     /// Verifies the rows: the verdict is sound, and the lab's count matches the independent reader's.
-    async fn verify(&self, harness: &mut Harness, mode: &Mode) -> u64 {
+    async fn verify(&self, harness: &mut Harness, mode: &Mode) {
         harness.quiesce_writer().await;
         harness.command("verify").await;
         let evaluated = harness.model().verification.clone().unwrap();
@@ -392,16 +348,23 @@ impl CellRun {
             evaluated.lost,
             mode.name
         );
-        assert!(
-            mode.guarantees || !self.row.loses || evaluated.lost > 0,
-            "acknowledged behind a cut, and nothing is lost"
-        );
-        evaluated.lost
+
+        let counts = harness.model().ledger.counts();
+        if self.row.loses && mode.guarantees {
+            assert!(counts.unknown >= CLIENTS.into(), "each client was waiting: {counts:?}");
+        } else if self.row.loses {
+            assert!(
+                missing > WRITES_DURING_FAULT && missing < counts.acked,
+                "{missing} lost of {counts:?}"
+            );
+        } else if !self.row.recovery.contains(&"failover") {
+            assert_eq!(missing, 0);
+        }
     }
 
     /// Each primary has the writes acknowledged to a's clients, by the lab's count and by `psql`. Only a lost slot
-    /// loses writes; returns the largest number missing on a primary.
-    async fn verify_copies(&self, harness: &mut Harness) -> u64 {
+    /// loses writes.
+    async fn verify_copies(&self, harness: &mut Harness) {
         for name in ["a", "b", "c"] {
             harness.command(&format!("pause by {name}")).await;
         }
@@ -453,7 +416,6 @@ impl CellRun {
             most = most.max(missing);
         }
         assert_eq!(most > 0, self.row.loses, "{most} are missing\n{}", harness.journal());
-        most
     }
 
     /// WAL beyond the limit is written while a slot has no reader: at the next checkpoint it is lost.
@@ -538,35 +500,22 @@ fn without_numbers(text: &str) -> String {
 }
 
 /// What the clients observed.
+#[derive(Default)]
 struct ClientObserver {
     unknown_before: u64,
-    acked: u64,
-    at: Instant,
-    silence_ms: u64,
+    /// A commit has waited for a standby for longer than [`STALL_US`].
+    has_stalled: bool,
     /// Some write got no answer. Rerouting the clients doesn't in itself count as a disconnect.
     unanswered: bool,
     /// A client can't connect.
     trouble: bool,
 }
 
-impl Default for ClientObserver {
-    fn default() -> Self {
-        Self::new(replab_model::Lab::default().first_group())
-    }
-}
-
 impl ClientObserver {
     fn new(model: Model) -> Self {
-        let counts = model.ledger.counts();
-        let unknown_before = counts.unknown;
-        let acked = counts.acked;
         Self {
-            unknown_before,
-            acked,
-            at: Instant::now(),
-            silence_ms: 0,
-            unanswered: false,
-            trouble: false,
+            unknown_before: model.ledger.counts().unknown,
+            ..Self::default()
         }
     }
 
@@ -574,23 +523,18 @@ impl ClientObserver {
         let counts = model.ledger.counts();
         self.unanswered |= counts.unknown > self.unknown_before;
         self.trouble |= model.writer.pulse.last_error.is_some();
-        self.silence_ms = self.silence_ms.max(self.at.elapsed().as_millis() as u64);
-        if counts.acked > self.acked {
-            (self.acked, self.at) = (counts.acked, Instant::now());
-        }
+        self.has_stalled |= model
+            .commits_awaiting_standby()
+            .iter()
+            .any(|commit| commit.age_us > STALL_US);
     }
 
-    /// Whether acknowledgements come now.
-    fn is_served(&self) -> bool {
-        self.at.elapsed() < Duration::from_millis(300)
-    }
-
-    fn symptom(&self) -> Symptom {
-        match self.is_served() {
+    fn symptom(&self, is_served: bool) -> Symptom {
+        match is_served {
             false if self.trouble => Symptom::Ends,
             false => Symptom::Waits,
             true if self.trouble || self.unanswered => Symptom::Reconnects,
-            true if self.silence_ms > GAP_MS => Symptom::Pauses,
+            true if self.has_stalled => Symptom::Pauses,
             true => Symptom::Continues,
         }
     }

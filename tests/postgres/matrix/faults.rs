@@ -74,10 +74,9 @@ pub enum Indication {
 }
 
 /// What the client sees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
     /// Commits continue.
-    #[serde(rename = "GoesOn")]
     Continues,
     /// Commits stall, then resume automatically.
     Pauses,
@@ -86,7 +85,6 @@ pub enum Symptom {
     /// Its connections end, and new ones are refused.
     Ends,
     /// Connections close, and the client reconnects automatically.
-    #[serde(rename = "ComesBack")]
     Reconnects,
 }
 
@@ -419,12 +417,4 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
 pub fn fault(key: &str, mode: &Mode) -> Option<&'static MatrixFault> {
     let table = if mode.has_masters() { BETWEEN_MASTERS } else { FAULTS };
     table.iter().find(|f| f.key == key)
-}
-
-/// The mode of this name.
-pub fn mode(name: &str) -> &'static Mode {
-    MODES
-        .iter()
-        .find(|m| m.name == name)
-        .unwrap_or_else(|| panic!("there is no mode {name}"))
 }

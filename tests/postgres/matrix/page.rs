@@ -1,16 +1,13 @@
-//! Renders the cells as docs/faults.md.
+//! Renders the fault table as docs/faults.md. Each cell asserts the symptom that the table has for it.
 
-use super::cell::{Cell, backend_name};
-use super::faults::{BETWEEN_MASTERS, FAULTS, Injection, MODES, MatrixFault, Mode, Symptom};
-use crate::support::env::Backend;
+use std::fs;
 
-/// Where the matrix is played.
-pub const BACKENDS: [Backend; 2] = [Backend::Process, Backend::Docker(18)];
+use super::faults::{BETWEEN_MASTERS, FAULTS, Injection, MODES, MatrixFault, Mode};
 
 const HEAD: &str = "\
 # Faults and what they do
 
-The [extended suite](testing.md) runs each fault on real servers, and generates this page. The clients' commits:
+The [extended suite](testing.md) runs each fault on real servers, and checks these tables. The clients' commits:
 
 - *continue*.
 - *pause* until `wal_sender_timeout` (60 s by default) drops the standby.
@@ -21,27 +18,29 @@ The [extended suite](testing.md) runs each fault on real servers, and generates 
 **Loss** marks a certain loss of acknowledged writes. With async and local, any failover can lose the latest writes.
 ";
 
-/// Whether the matrix has this cell on this backend. As processes a lab may have PostgreSQL 15, which several primaries
-/// can't use.
-pub fn exists(backend: Backend, fault: &MatrixFault, mode: &Mode) -> bool {
-    backend != Backend::Process || !(mode.has_masters() || matches!(fault.injection, Injection::Engine))
+#[lab_test]
+fn manual_matches_the_fault_table() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/faults.md");
+    if crate::extended::is_blessing() {
+        fs::write(path, render()).unwrap();
+    }
+    assert_eq!(fs::read_to_string(path).unwrap(), render());
 }
 
-/// The page, or the first cell that is missing.
-pub fn write(cells: &[Cell]) -> Result<String, String> {
+fn render() -> String {
     let with_standbys: Vec<&Mode> = MODES.iter().filter(|mode| !mode.has_masters()).collect();
     let with_masters: Vec<&Mode> = MODES.iter().filter(|mode| mode.has_masters()).collect();
 
     let mut page = HEAD.to_owned();
     page.push_str("\n## A primary and two standbys\n\n");
-    page.push_str(&table(FAULTS, &with_standbys, cells)?);
+    page.push_str(&table(FAULTS, &with_standbys));
     page.push_str("\n## Three primaries\n\n");
-    page.push_str(&table(BETWEEN_MASTERS, &with_masters, cells)?);
-    Ok(page)
+    page.push_str(&table(BETWEEN_MASTERS, &with_masters));
+    page
 }
 
 /// A list of the modes, then a table with a row for each fault and a column for each mode.
-fn table(faults: &[MatrixFault], modes: &[&Mode], cells: &[Cell]) -> Result<String, String> {
+fn table(faults: &[MatrixFault], modes: &[&Mode]) -> String {
     let mut text = String::new();
     for mode in modes {
         text.push_str(&format!("- **{}**: {}\n", mode.name, mode.what));
@@ -54,32 +53,14 @@ fn table(faults: &[MatrixFault], modes: &[&Mode], cells: &[Cell]) -> Result<Stri
     for fault in faults {
         text.push_str(&format!("| {} |", describe_fault(fault)));
         for mode in modes {
-            let symptom = observed_symptom(fault, mode, cells)?;
+            let symptom = fault.symptom(mode);
             let loses_writes = fault.loses && !mode.guarantees;
             let loss = if loses_writes { "; **loss**" } else { "" };
             text.push_str(&format!(" {}{loss} |", symptom.description()));
         }
         text.push_str(&format!(" {} |\n", describe_recovery(fault)));
     }
-    Ok(text)
-}
-
-/// What the clients saw, or the name of a cell that hasn't been played. Each cell asserts its symptom, so all backends
-/// have the same.
-fn observed_symptom(fault: &MatrixFault, mode: &Mode, cells: &[Cell]) -> Result<Symptom, String> {
-    let mut symptom = fault.symptom(mode);
-    for backend in BACKENDS {
-        if !exists(backend, fault, mode) {
-            continue;
-        }
-        let name = backend_name(backend);
-        let is_wanted = |cell: &&Cell| cell.fault == fault.key && cell.mode == mode.name && cell.backend == name;
-        let Some(cell) = cells.iter().find(is_wanted) else {
-            return Err(format!("{}, {}, {name}", fault.key, mode.name));
-        };
-        symptom = cell.symptom;
-    }
-    Ok(symptom)
+    text
 }
 
 /// The fault's name, and how it is injected if the name doesn't say that.

@@ -148,7 +148,7 @@ async fn play(seed: u64) {
 macro_rules! seeds {
     ($($name:ident: $seed:literal,)*) => {$(
         #[ignore = "long: the extended suite runs it"]
-        #[lab_test(flavor = "multi_thread", worker_threads = 2)]
+        #[lab_test(multi_thread)]
         async fn $name() {
             play($seed).await;
         }

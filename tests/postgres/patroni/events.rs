@@ -11,7 +11,7 @@ use super::{
 use crate::support::harness::Harness;
 use crate::support::patroni::INSTALLED;
 
-#[lab_test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(multi_thread)]
 async fn patroni_replaces_a_dead_leader() {
     run(INSTALLED, 1, skipped_lease_shortens_the_failover).await;
 }

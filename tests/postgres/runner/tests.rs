@@ -8,7 +8,7 @@ use std::process::Command;
 use rustix::process::{Signal, getppid, kill_process};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::extended::runs_alone;
+use super::durations;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::skip::{SUMMARY, skip};
 
@@ -152,7 +152,7 @@ fn list_extended(words: &[&str]) -> Vec<String> {
 }
 
 #[lab_test]
-fn extended_suite_has_the_long_tests_and_ends_with_those_that_run_alone() {
+fn extended_suite_has_the_long_tests_and_starts_with_the_longest() {
     let names = list_extended(&[]);
     let has = |prefix, suffix| {
         names
@@ -165,8 +165,12 @@ fn extended_suite_has_the_long_tests_and_ends_with_those_that_run_alone() {
     assert!(!has("links::", "in_docker_17"));
     assert!(!has("runner::", ""));
 
-    assert!(names.is_sorted_by_key(|name| runs_alone(name)));
-    assert!(runs_alone(names.last().unwrap()));
+    let durations = durations::load();
+    assert!(durations.contains_key(&names[0]));
+    assert!(names.iter().rev().is_sorted_by_key(|name| durations.get(name)));
+
+    let repeat = "links::traffic_is_counted::in_docker_17".to_owned();
+    assert!(list_extended(&["--all-combinations"]).contains(&repeat));
 }
 
 #[lab_test]
@@ -186,23 +190,13 @@ fn shards_partition_the_extended_suite() {
 }
 
 #[lab_test]
-fn tests_after_the_time_limit_are_counted_as_not_run() {
-    let (succeeded, output) = run("", "", &["--extended", "--minutes", "0", "oracle/processes/"]);
-    assert!(succeeded && output.contains("no time left for 3 tests"), "{output}");
-    assert!(
-        output.ends_with(": 0 passed (0 resumed), 0 failed, 0 skipped, 3 not run\n"),
-        "{output}"
-    );
-}
-
-#[lab_test]
 async fn async_test_has_one_thread() {
     assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::CurrentThread);
 }
 
-#[lab_test(flavor = "multi_thread", worker_threads = 3)]
+#[lab_test(multi_thread)]
 async fn async_test_may_be_multi_threaded() {
-    assert_eq!(Handle::current().metrics().num_workers(), 3);
+    assert_eq!(Handle::current().metrics().num_workers(), 2);
 }
 
 /// The lines of Rust below these directories for which `is_wrong` holds, each with its file.

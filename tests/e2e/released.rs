@@ -1,0 +1,33 @@
+//! Lessons that teachers wrote for earlier releases still play.
+
+use crate::e2e::share::lesson;
+use crate::support::env::{Backend, TestEnv};
+
+/// For 015e2af0, a role change that leaves a standby refused needs no `may_fail`. For 7f14deec, `refused` matches it.
+const REFUSED_STANDBY: &str = r#"
+title = "After the failover s2 is refused"
+summary = "pg_hba.conf differs on the new primary."
+[[step]]
+do = ["shell s1 sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf && pg_ctl reload", "pause", "heartbeat off", "stop p"]
+[[step]]
+do = ["failover", "follow s2 s1"]
+[[step]]
+do = "follow s2 s1"
+refused = "s2 can't stream from s1"
+[[step]]
+task = "Find out why s2 doesn't stream."
+goal = "link(s2) = streaming"
+[[step]]
+solution = 1
+do = "shell s1 sed -i 1d $PGDATA/pg_hba.conf && pg_ctl reload"
+"#;
+
+#[lab_test]
+fn lesson_continues_after_a_failover_that_leaves_a_standby_refused() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let file = lesson(&env, "incident", REFUSED_STANDBY);
+    let status = env.replab(&["play", &file, "--headless", "--allow-shell"]).status();
+    assert!(status.unwrap().success());
+}

@@ -1,0 +1,119 @@
+//! Decides which tests only repeat another one. The suite runs each behaviour once, and repeats only what can differ
+//! on another runtime, version or engine. `--all-combinations` runs the rest too.
+
+use std::collections::HashSet;
+
+use crate::runner::Test;
+
+/// A test with the first part in its name repeats the test that has the second part instead, if there is one.
+const VARIANTS: [(&str, &str); 8] = [
+    ("::in_docker_18", "::as_processes"),
+    ("::in_docker_17", "::in_docker_18"),
+    ("::in_docker_19", "::in_docker_18"),
+    ("::on_18", "::installed"),
+    ("/docker-18/", "/processes/"),
+    ("/docker-17/", "/docker-18/"),
+    ("/docker-19/", "/docker-18/"),
+    ("/patroni-18/", "/patroni/"),
+];
+
+/// Families that repeat tests with other seeds, relays or engines.
+pub(super) const FAMILIES: &[&str] = &[
+    "by_hand::long_chaos_",
+    "causes::mistakes::seed_",
+    "chaos/",
+    "engine/",
+    "masters/",
+    "oracle/",
+    "patroni::chaos::seed_",
+    "relays/",
+    "restore::seeded::seed_",
+];
+
+/// The repeats that always run. Each pattern is the beginning of a name, or its beginning and end around a `*`.
+pub(super) const KEPT: &[&str] = &[
+    // One seed of each family.
+    "by_hand::long_chaos_2::in_docker_18",
+    "causes::mistakes::seed_1::as_processes",
+    "chaos/patroni/01",
+    "chaos/processes/01",
+    "masters/docker-18/01",
+    "oracle/processes/01",
+    "patroni::chaos::seed_01",
+    "relays/chaos/01",
+    "restore::seeded::seed_1::as_processes",
+    // One lesson on each engine, and with sidecar relays.
+    "engine/docker-28/24",
+    "engine/docker-28-containerd/22",
+    "engine/docker-28-ssh/59",
+    "engine/docker-28-tls/07",
+    "engine/podman-4/07",
+    "engine/podman-5/22",
+    "engine/podman-5-rootless/24",
+    "relays/22",
+    // Containers have their own code for signals, addresses, shells, logs, volumes and copies.
+    "archive::archiving_is_turned_on*18",
+    "archive::full_store*18",
+    "by_hand::a_*18",
+    "by_hand::host_lines*18",
+    "causes::accidents::failed_start*18",
+    "causes::accidents::panic_is*18",
+    "causes::accidents::pg_ctl_shows*18",
+    "causes::known_errors::error_with_logging_collector*18",
+    "causes::known_errors::lock_file_damaged*18",
+    "causes::known_errors::port_in_use*18",
+    "e2e::pty::by_hand::lesson_02*18",
+    "e2e::shell::",
+    "failover::rejoin::*18",
+    "lab::links_and_faults*18",
+    "lab::nodes_come_and_go*18",
+    "lab::reset_restores*18",
+    "links::cuts_both_ways*18",
+    "links::faults_outlast*18",
+    "links::reused_address*18",
+    "matrix/docker-18/cut-group/FIRST",
+    "matrix/docker-18/freeze-primary/async",
+    "matrix/docker-18/kill-backend/ANY",
+    "restore::backups_respect*18",
+    "restore::dropped_table*18",
+    // Settings, catalogs, log messages and the WAL format depend on the version of PostgreSQL.
+    "causes::known_errors::duplicate_key::*18",
+    "causes::known_errors::slot_lost*18",
+    "facts::*18",
+    "facts::version_differences",
+    "failover::manual_and_automatic_failover",
+    "lesson/docker-17/22",
+    "lesson/docker-17/28",
+    "lesson/docker-17/34",
+    "lesson/docker-18/34",
+    "lesson/docker-19/22",
+    "lesson/docker-19/28",
+    "lesson/docker-19/34",
+    "lesson/patroni-18/64",
+    "settings::",
+    "shortfall::each_setting",
+    "slots::*18",
+    "slots::a_slot_from_reserved_to_lost",
+    "trace::commit_lsn",
+];
+
+pub(super) fn matches(pattern: &str, name: &str) -> bool {
+    let (beginning, end) = pattern.split_once('*').unwrap_or((pattern, ""));
+    name.starts_with(beginning) && name.ends_with(end)
+}
+
+/// Removes the repeats from the list of all tests.
+pub(super) fn remove(tests: &mut Vec<Test>) {
+    let names: HashSet<String> = tests.iter().map(|test| test.name.clone()).collect();
+    tests.retain(|test| {
+        let is_kept = KEPT.iter().any(|pattern| matches(pattern, &test.name));
+        is_kept || !is_repeat(&test.name, &names)
+    });
+}
+
+fn is_repeat(name: &str, all_names: &HashSet<String>) -> bool {
+    let is_variant = VARIANTS
+        .iter()
+        .any(|(part, original)| name.contains(part) && all_names.contains(&name.replace(part, original)));
+    is_variant || FAMILIES.iter().any(|family| name.starts_with(family))
+}
