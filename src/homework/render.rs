@@ -100,12 +100,17 @@ fn is_mostly_wrong(question: &QuestionResults) -> bool {
 }
 
 fn summary(grades: &Grades) -> String {
-    let hand_ins = || grades.students.iter().flat_map(|student| &student.hand_ins);
+    let hand_ins = grades.students.iter().flat_map(|student| &student.hand_ins);
     format!(
         "{} of {}, {} flagged; {} not graded",
-        count_with_noun(hand_ins().count() as u64, "hand-in"),
+        count_with_noun(hand_ins.count() as u64, "hand-in"),
         count_with_noun(grades.students.len() as u64, "student"),
-        hand_ins().filter(|hand_in| !hand_in.flags.is_empty()).count(),
+        grades
+            .students
+            .iter()
+            .flat_map(files)
+            .filter(|(_, flags)| !flags.is_empty())
+            .count(),
         count_with_noun(grades.skipped.len() as u64, "file")
     )
 }

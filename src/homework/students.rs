@@ -36,7 +36,7 @@ pub(super) fn collect(mut files: Vec<GradedFile>, skipped: &[SkippedFile]) -> Ve
 
 fn students_of_one_name(files: Vec<GradedFile>) -> Vec<Student> {
     let uploads: Vec<Upload> = files.iter().filter_map(Upload::of).collect();
-    let joined_ids = join_ids_across_assignments(&uploads);
+    let people = join_assignments(&uploads);
 
     let mut students: BTreeMap<StudentKey, Student> = BTreeMap::new();
     for original in &files {
@@ -46,13 +46,16 @@ fn students_of_one_name(files: Vec<GradedFile>) -> Vec<Student> {
             None if file.has_flag(FlagKind::SameName) => [String::new(), folder_of(&file).to_owned()],
             None => StudentKey::default(),
             Some(upload) if upload.submitter.is_certain() => {
-                let id = upload.submitter.id.as_str();
-                let joined_id = joined_ids.get(id).copied();
-                if joined_id.is_none() && uploads.iter().any(|other| upload.may_be_from_same_person(*other)) {
-                    let why = "several students have this name, so their assignments are not added up";
+                let person = people
+                    .iter()
+                    .find(|person| person.has_id_of(upload))
+                    .expect("each ID has a person");
+                if people.iter().any(|other| !other.shares_assignment_with(person)) {
+                    let why = "another assignment has this name too, but the typed names don't show that it is the same \
+                               student, so the points are not added up";
                     file.add_flag(FlagKind::SameName, why);
                 }
-                [joined_id.unwrap_or(id).to_owned(), String::new()]
+                [person.first().submitter.id.clone(), String::new()]
             }
             Some(upload) => {
                 if uploads.iter().any(|other| upload.has_other_typed_name(*other)) {
@@ -88,40 +91,69 @@ fn new_student(file: &GradedFile) -> Student {
     }
 }
 
-/// Moodle gives a student a new ID in each assignment. Maps each ID of a student who has several to the first one.
-/// All uploads have the same name on the platform. If they are from several people, the typed names decide.
-fn join_ids_across_assignments<'a>(uploads: &[Upload<'a>]) -> BTreeMap<&'a str, &'a str> {
-    let mut uploads = uploads.to_vec();
-    uploads.retain(|upload| upload.submitter.is_certain());
-    let needs_typed_names = has_two_people(&uploads) || uploads.iter().any(|upload| upload.submitter.is_anonymous());
+/// The uploads of one person; never empty.
+struct Person<'a>(Vec<Upload<'a>>);
 
-    let mut groups: BTreeMap<String, Vec<Upload>> = BTreeMap::new();
-    let mut group_of_id = BTreeMap::new();
-    for upload in uploads {
-        let typed = if needs_typed_names { &upload.file.student } else { "" };
-        let group = group_of_id
-            .entry(&upload.submitter.id)
-            .or_insert_with(|| comparable_name(typed));
-        groups.entry(group.clone()).or_default().push(upload);
+impl<'a> Person<'a> {
+    fn first(&self) -> Upload<'a> {
+        self.0[0]
     }
 
-    let mut joined = BTreeMap::new();
-    for group in groups.values() {
-        let first_id = group[0].submitter.id.as_str();
-        let has_several_ids = group.iter().any(|upload| upload.submitter.id != first_id);
-        if has_several_ids && !has_two_people(group) {
-            joined.extend(group.iter().map(|upload| (upload.submitter.id.as_str(), first_id)));
-        }
+    fn has_id_of(&self, upload: Upload) -> bool {
+        self.0.iter().any(|own| own.submitter.id == upload.submitter.id)
     }
-    joined
+
+    /// Nobody has two IDs in one assignment, so this shows that they are two people.
+    fn shares_assignment_with(&self, other: &Self) -> bool {
+        self.0
+            .iter()
+            .any(|own| other.0.iter().any(|theirs| own.is_in_same_assignment(*theirs)))
+    }
 }
 
-/// Whether one assignment or one lesson has two IDs.
-fn has_two_people(uploads: &[Upload]) -> bool {
-    uploads.iter().any(|one| {
-        let mut others = uploads.iter().filter(|other| other.submitter.id != one.submitter.id);
-        others.any(|other| one.is_in_same_assignment(*other) || one.has_same_lesson(*other) == Some(true))
-    })
+/// Moodle gives a student a new ID in each assignment. Of uploads with one name on the platform, this joins the IDs that
+/// have the same typed name too, unless one assignment has two of them.
+fn join_assignments<'a>(uploads: &[Upload<'a>]) -> Vec<Person<'a>> {
+    let mut ids: Vec<Person> = Vec::new();
+    for upload in uploads.iter().filter(|upload| upload.submitter.is_certain()) {
+        match ids.iter_mut().find(|person| person.has_id_of(*upload)) {
+            Some(person) => person.0.push(*upload),
+            None => ids.push(Person(vec![*upload])),
+        }
+    }
+
+    let mut by_typed_name: BTreeMap<String, Vec<Person>> = BTreeMap::new();
+    let mut nameless = Vec::new();
+    for id in ids {
+        let file = id.first().file;
+        if file.has_flag(FlagKind::NoHandIn) || is_placeholder_name(&file.student) {
+            nameless.push(id);
+        } else {
+            by_typed_name
+                .entry(comparable_name(&file.student))
+                .or_default()
+                .push(id);
+        }
+    }
+
+    let mut people: Vec<Person> = by_typed_name.into_values().flat_map(join_unless_ambiguous).collect();
+    // An upload without a typed name can only be attributed if the platform's name is unique.
+    let is_name_unique = people.len() == 1;
+    people.extend(nameless);
+    if is_name_unique {
+        join_unless_ambiguous(people)
+    } else {
+        people
+    }
+}
+
+fn join_unless_ambiguous(people: Vec<Person>) -> Vec<Person> {
+    for (at, one) in people.iter().enumerate() {
+        if people[..at].iter().any(|other| one.shares_assignment_with(other)) {
+            return people;
+        }
+    }
+    vec![Person(people.into_iter().flat_map(|person| person.0).collect())]
 }
 
 impl<'a> Upload<'a> {
@@ -148,14 +180,12 @@ impl<'a> Upload<'a> {
         *export == other.submitter.export && (is_zip(export) || self.has_same_lesson(other) != Some(false))
     }
 
-    fn may_be_from_same_person(self, other: Self) -> bool {
-        self.submitter.id != other.submitter.id && !self.is_in_same_assignment(other)
-    }
-
-    /// Canvas never repeats a file's number, so files with the same one were named by students.
+    /// Canvas never repeats a file's number, so files with the same one were named by students, unless they are in one
+    /// zip file.
     fn has_other_typed_name(self, other: Self) -> bool {
+        let is_in_uploaded_zip = folder_of(self.file) != self.submitter.export;
         self.submitter.id == other.submitter.id
-            && self.submitter.file_id != other.submitter.file_id
+            && (self.submitter.file_id != other.submitter.file_id || is_in_uploaded_zip)
             && comparable_name(&self.file.student) != comparable_name(&other.file.student)
     }
 }
@@ -170,7 +200,7 @@ fn uploads_without_hand_in(files: &[GradedFile], skipped: &[SkippedFile]) -> Vec
         let Some(submitter) = Submitter::from_path(&file.file) else {
             continue;
         };
-        // A stray file such as `scan_2026_0412_a.png` names nobody.
+        // Unless the hand-ins come from Canvas, a name such as `scan_2026_0412_a.png` is a coincidence.
         if !submitter.is_certain() && !uses_canvas {
             continue;
         }

@@ -28,9 +28,13 @@ impl Submitter {
     /// ones. Canvas names only files, which may be zip files.
     pub(super) fn from_path(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.split(['/', '\\']).collect();
-        let mut found = Vec::new();
         for (at, part) in parts.iter().enumerate() {
-            let is_file = at + 1 == parts.len() || is_zip(part);
+            // Moodle names its zip file COURSE-ASSIGNMENT-NUMBER, and the course may look like Canvas's form.
+            let has_moodle_folder = parts
+                .get(at + 1)
+                .is_some_and(|inner| Self::from_moodle(inner).is_some());
+            let is_moodle_export = has_moodle_folder && part.matches('-').count() >= 2;
+            let is_file = at + 1 == parts.len() || (is_zip(part) && !is_moodle_export);
             let canvas = if is_file {
                 Self::from_anonymous_canvas(part).or_else(|| Self::from_canvas(part))
             } else {
@@ -38,16 +42,10 @@ impl Submitter {
             };
             if let Some(mut submitter) = canvas.or_else(|| Self::from_moodle(part)) {
                 submitter.export = parts[..at].join("/");
-                found.push(submitter);
+                return Some(submitter);
             }
         }
-
-        // Moodle names its zip file after the course, which may look like Canvas's form: `cs_145_2026_fall-Homework`.
-        found
-            .iter()
-            .find(|submitter| submitter.is_certain())
-            .or(found.first())
-            .cloned()
+        None
     }
 
     /// Whether only a platform writes such a name. Canvas's usual form may also be a student's own, such as
@@ -56,18 +54,14 @@ impl Submitter {
         self.file_id.is_none()
     }
 
-    /// Whether the platform hides the name, so that all students have the same.
-    pub(super) fn is_anonymous(&self) -> bool {
-        self.name == "anon" || self.name == "Participant"
-    }
-
     /// `anon_Xk3pQ_98765_hw.replab`, which Canvas writes with anonymous grading.
     fn from_anonymous_canvas(part: &str) -> Option<Self> {
         let words: Vec<&str> = part.split('_').filter(|word| *word != "LATE").collect();
-        let ["anon", id, file_id, _, ..] = words[..] else {
-            return None;
-        };
-        is_number(file_id).then(|| Self::new("anon", id, None))
+        match words[..] {
+            ["anon", id, "text.html" | "link.html"] => Some(Self::new("anon", id, None)),
+            ["anon", id, file_id, _, ..] if is_number(file_id) => Some(Self::new("anon", id, None)),
+            _ => None,
+        }
     }
 
     /// `Ada Lovelace_4711_assignsubmission_file`, as a folder or as the start of a file's name.
@@ -86,6 +80,10 @@ impl Submitter {
         let name = match name {
             [name @ .., "LATE" | "late"] | name => name.join("_"),
         };
+        // A text or a link that was submitted in place of a file has no second number.
+        if let [id, kind @ ("text.html" | "link.html")] = rest {
+            return Some(Self::new(&name, id, Some(kind)));
+        }
         let [id, file_id, _, ..] = rest else { return None };
 
         // A second number of only two digits is more likely the month of a date.
@@ -151,6 +149,8 @@ mod tests {
             ),
             ("anon_Xk3pQ_98765_hw.replab", Some(("anon", "Xk3pQ"))),
             ("LATE_anon_Xk3pQ_98765_hw.replab", Some(("anon", "Xk3pQ"))),
+            ("bob_22_1234_h.zip/Eve_9_assignsubmission_file/h", Some(("bob", "22"))),
+            ("bob_22_text.html", Some(("bob", "22"))),
             ("hw_2026_12_26.replab", None),
             ("hw_20261226_1015.replab", None),
             ("in/ada_4711.replab", None),

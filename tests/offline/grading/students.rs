@@ -26,9 +26,24 @@ fn desk(files: &[(&str, Vec<u8>)]) -> Desk {
 #[test]
 fn moodle_assignments_add_up_in_two_folders_or_in_one() {
     for path in ["two/Zoë B_205@a", "one/Zoë B_205@a"] {
-        let desk = desk(&[("one/Zoë B_101@a", played("Zoë B", 1, 0)), (path, second("zoe", 2))]);
+        let desk = desk(&[("one/Zoë B_101@a", played("Zoë B", 1, 0)), (path, second("zoë b", 2))]);
         assert_eq!(desk.results(BOTH), json!([["Zoë B", 8, []]]), "{path}");
     }
+}
+
+#[test]
+fn assignments_with_different_typed_names_stay_apart_with_a_flag() {
+    let desk = desk(&[("one/Li_1@a", played("Li 7", 1, 0)), ("two/Li_2@a", second("Li 8", 2))]);
+    assert_eq!(
+        desk.results(BOTH),
+        json!([["Li 7", 3, ["same_name"]], ["Li 8", 5, ["same_name"]]])
+    );
+}
+
+#[test]
+fn a_retake_in_another_assignment_is_a_second_attempt() {
+    let desk = desk(&[("one/Li_1@a", played("Li", 1, 0)), ("two/Li_2@a", played("Li", 2, 1))]);
+    assert_eq!(desk.results(BOTH), json!([["Li", 5, ["several_attempts"]]]));
 }
 
 #[test]
