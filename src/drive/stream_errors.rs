@@ -15,7 +15,7 @@ use crate::Context;
 /// An error that is read this soon after a wait began may be from before the action's change.
 const SETTLE_TIME: Duration = Duration::from_millis(700);
 /// A standby tries again within this time, also with PostgreSQL's default for `wal_retrieve_retry_interval`.
-const RETRY_TIME: Duration = Duration::from_secs(6);
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(6);
 
 /// The last error of each node's WAL receiver that won't pass by itself, and when it was read.
 #[derive(Debug, Default)]

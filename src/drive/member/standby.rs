@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::polling::{POLL_INTERVAL, poll_until_true};
 use crate::subscriptions::failover;
-use crate::{Context, Failure, Operation, Result, link};
+use crate::{Context, Failure, Operation, Result, link, stream_errors};
 
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A standby that doesn't stream yet is asked at this interval whether its replay is held.
@@ -136,7 +136,7 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
     let streams = sql::streams_through_slot(standby.as_str());
     let connections_before = link::connection_count(lab, standby, upstream);
     let started = Instant::now();
-    let end = started + limit;
+    let mut end = started + limit;
     loop {
         if poll_until_true(HOLD_CHECK_INTERVAL, POLL_INTERVAL, || control.has_row(&streams)).await? {
             return Ok(());
@@ -166,6 +166,10 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
             )));
         }
 
+        // An early error may be from before the change. The standby's next attempt shows whether it still applies.
+        if lab.has_recent_stream_error(standby) {
+            end = started + limit + stream_errors::RETRY_TIME;
+        }
         if Instant::now() >= end {
             break;
         }

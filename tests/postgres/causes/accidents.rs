@@ -312,7 +312,7 @@ async fn role_changes_fail_if_the_new_upstream_refuses_its_standbys(mut harness:
         "s2 can't stream from s1",
         "no pg_hba.conf entry",
     ] {
-        assert!(why.contains(part), "{why}");
+        assert!(why.contains(part), "{why}\n{}", harness.journal());
     }
 
     until_more_writes(&mut harness).await;
