@@ -25,7 +25,8 @@ fn scheduler_that_never_changes_a_row_again_fails() {
             sleep 0.1
         done"#
     );
-    let trial = only_trial(exam(&env, "--only crash --recover 5s --warm-up default", &script, 1));
+    // A statement is regular only if its pauses stay below half of `--recover`, also on a busy machine.
+    let trial = only_trial(exam(&env, "--only crash --recover 20s --warm-up default", &script, 1));
     assert_eq!(trial.metrics.stalled_statements.len(), 2, "{trial:?}");
     assert!(trial.why.contains("no longer changes a row of runs"), "{trial:?}");
 }

@@ -10,27 +10,30 @@ use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
 
-/// What `replab do` prints. The lab must answer, whatever the terminal does.
+/// What a command for the running lab prints. The lab must answer, whatever the terminal does.
 #[track_caller]
-fn run_do(env: &TestEnv, words: &str) -> String {
-    let mut program = env.replab(&["--quiet", "do", words]);
+fn ask_lab(env: &TestEnv, words: &[&str]) -> String {
+    let mut program = env.replab(words);
     let (text, answer) = mpsc::channel();
     std::thread::spawn(move || text.send(program.output().unwrap()));
     let output = answer
         .recv_timeout(DEADLINE)
-        .unwrap_or_else(|_| panic!("no answer to {words}"));
-    assert!(output.status.success(), "{words}: {output:?}");
+        .unwrap_or_else(|_| panic!("no answer to {words:?}"));
+    assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// The primary dies while the terminal doesn't read, and is replaced.
 #[track_caller]
 fn fail_over_unread(env: &TestEnv, terminal: &Terminal) {
-    run_do(env, "auto-failover on timeout 1s");
+    ask_lab(env, &["do", "auto-failover on timeout 1s"]);
     terminal.stop_reading();
-    run_do(env, "kill p");
+    ask_lab(env, &["do", "kill p"]);
+
+    // Unlike `sql`, a shell adds nothing to the journal, so polling doesn't scroll the failover off the screen.
+    let query = ["shell", "s1", "--", "psql", "-Atc", "SELECT pg_is_in_recovery()"];
     let end = Instant::now() + DEADLINE;
-    while !run_do(env, "sql s1 SELECT pg_is_in_recovery() AS standby").contains("\nf") {
+    while ask_lab(env, &query).trim() != "f" {
         assert!(Instant::now() < end, "s1 is still a standby");
     }
     terminal.resume_reading();
