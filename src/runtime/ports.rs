@@ -1,16 +1,16 @@
-//! Claims ports of 127.0.0.1 for nodes. A node that is down keeps its port, so no other lab of this program may take
-//! it.
+//! Claims ports of 127.0.0.1 for nodes and services. One that is down or hasn't started yet keeps its port, so no other
+//! lab on this machine may take it.
 
-use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::Range;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
 
-use super::{Result, RuntimeError, lock_ignoring_poison};
+use super::{Result, RuntimeError};
 
 const TRIES: usize = 500;
 /// A program that holds a port for longer isn't about to release it.
@@ -19,57 +19,51 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The first port that Linux gives to outgoing connections by default (ip(7), ip_local_port_range).
 const OUTGOING: u16 = 32_768;
 
-/// Ports of all labs in this process.
-static CLAIMED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-
-/// The ports of one lab; released when dropped.
+/// The ports of one lab, each with the socket that reserves it; released when dropped.
 #[derive(Debug, Default)]
-pub struct Ports(BTreeSet<u16>);
+pub struct Ports(BTreeMap<u16, UdpSocket>);
 
 impl Ports {
-    /// Claims a free port. Another program may still take it before it is used.
+    /// Claims a free port. A program other than replab may still take it before it is used.
     pub fn claim(&mut self) -> Result<u16> {
         self.claim_in_range(below_ephemeral_range())
     }
 
     fn claim_in_range(&mut self, ports: Range<u16>) -> Result<u16> {
-        let mut claimed = lock_ignoring_poison(&CLAIMED);
-        let free = |port: &u16| !claimed.contains(port) && is_free(*port);
-        let found = std::iter::repeat_with(|| fastrand::u16(ports.clone()))
-            .take(TRIES)
-            .find(free);
+        for _ in 0..TRIES {
+            let port = fastrand::u16(ports.clone());
+            if let Ok(reservation) = reserve(port)
+                && is_free(port)
+            {
+                self.0.insert(port, reservation);
+                return Ok(port);
+            }
+        }
 
-        let why = || {
-            format!(
-                "{TRIES} ports of 127.0.0.1 from {} to {} are all taken",
-                ports.start,
-                ports.end - 1
-            )
-        };
-        let port = found.ok_or_else(|| RuntimeError::new("find a free port", why()))?;
-
-        claimed.insert(port);
-        self.0.insert(port);
-        Ok(port)
+        let why = format!(
+            "{TRIES} ports of 127.0.0.1 from {} to {} are all taken",
+            ports.start,
+            ports.end - 1
+        );
+        Err(RuntimeError::new("find a free port", why))
     }
 
-    /// Claims a released port again.
+    /// Claims a released port again, unless this lab or another has it.
     pub fn reclaim(&mut self, port: u16) {
-        lock_ignoring_poison(&CLAIMED).insert(port);
-        self.0.insert(port);
+        if let Ok(reservation) = reserve(port) {
+            self.0.insert(port, reservation);
+        }
     }
 
     pub fn release(&mut self, port: u16) {
-        if self.0.remove(&port) {
-            lock_ignoring_poison(&CLAIMED).remove(&port);
-        }
+        self.0.remove(&port);
     }
 }
 
-impl Drop for Ports {
-    fn drop(&mut self) {
-        lock_ignoring_poison(&CLAIMED).retain(|port| !self.0.contains(port));
-    }
+/// Binds the UDP port of the same number. That works as a lock for the labs of all users, doesn't hinder the server
+/// that listens on TCP, and ends with this process.
+fn reserve(port: u16) -> io::Result<UdpSocket> {
+    UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
 }
 
 /// Whether no program listens on this port of 127.0.0.1 now.
@@ -107,13 +101,14 @@ fn below_ephemeral_range() -> Range<u16> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::net::TcpListener;
 
     use super::*;
 
     /// Two labs share five ports, one of which is in use. A port is free again once its lab releases it or is dropped.
-    #[test]
-    fn labs_never_share_a_port() {
+    #[tokio::test]
+    async fn labs_never_share_a_port() {
         // Below those that other tests' labs take.
         let five = 14_990..14_995;
         let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_992)).expect("free");
@@ -133,10 +128,30 @@ mod tests {
         other.release(first);
         assert!(claim(&mut other).is_err(), "it wasn't its own");
         one.release(first);
-        assert_eq!(claim(&mut other), Ok(first));
+        assert_eq!(claim_once_released(&mut other, five.clone()).await, first);
         drop(one);
-        assert!(claim(&mut other).is_ok());
+        claim_once_released(&mut other, five).await;
         drop(squatter);
+    }
+
+    /// Nothing in this process knows of the reservation, as with that of another replab.
+    #[test]
+    fn port_that_another_process_has_reserved_is_not_claimed() {
+        let _theirs = reserve(14_997).expect("free");
+        assert!(is_free(14_997));
+        assert!(Ports::default().claim_in_range(14_997..14_998).is_err());
+    }
+
+    /// A child that another test is just starting holds a copy of each socket for a moment.
+    async fn claim_once_released(lab: &mut Ports, ports: Range<u16>) -> u16 {
+        let deadline = Instant::now() + Duration::from_mins(1);
+        loop {
+            if let Ok(port) = lab.claim_in_range(ports.clone()) {
+                return port;
+            }
+            assert!(Instant::now() < deadline, "no port was released");
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     #[tokio::test]
