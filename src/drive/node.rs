@@ -155,19 +155,20 @@ pub async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control)
     tokio::select! {
         ready = control.wait_until_ready(START_TIMEOUT) => Ok(ready?),
         failure = wait_for_exit(lab, node) => Err(failure),
-        failure = wait_for_lasting_stream_error(lab, node) => Err(failure),
+        () = wait_for_lasting_stream_error(lab, node) => {
+            // A standby that has enough WAL opens before it tries to stream, so one more attempt decides.
+            let why = format!("{node} accepts no connections until it has more WAL, and can't stream");
+            control.wait_until_ready(Duration::ZERO).await.or(Err(Failure::Other(why)))
+        }
     }
 }
 
-/// Returns when a standby that accepts no connections yet can't get the WAL that it needs for that.
-async fn wait_for_lasting_stream_error(lab: &Context, node: &NodeName) -> Failure {
+/// Returns when a standby has logged that it can't get more WAL.
+async fn wait_for_lasting_stream_error(lab: &Context, node: &NodeName) {
     let started = Instant::now();
     while lab.lasting_stream_error(node, started).is_none() {
         sleep(LIVENESS_INTERVAL).await;
     }
-    Failure::Other(format!(
-        "{node} accepts no connections until it has more WAL, and can't stream"
-    ))
 }
 
 /// Returns when a server that is being started has ended.
