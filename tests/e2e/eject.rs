@@ -137,7 +137,7 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
         assert!(Instant::now() < end, "{}", cluster.compose(&["logs", "p"]).1);
     }
 
-    cluster.compose(&["rm", "-sf", "p"]);
+    cluster.compose(&["rm", "-sfv", "p"]);
     let readme = std::fs::read_to_string(cluster.0.join("README.md")).unwrap();
     let volume = readme
         .split("docker volume rm ")

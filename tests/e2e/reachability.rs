@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::background::BackgroundLab;
 use crate::support::engine_proxy::EngineProxy;
-use crate::support::env::{Backend, TestEnv, block_on, raw_engine};
+use crate::support::env::{Backend, TestEnv, block_on, lock_leftovers, raw_engine};
 use crate::support::firewall::Firewall;
 
 /// The exit code, standard output and standard error.
@@ -364,6 +364,8 @@ fn aborted_first_start_does_not_block_the_next() {
 
     // A cache of its own has a key of its own, and so a template of its own.
     let cache = env.path().join("cache");
+    let _leftovers = lock_leftovers();
+    let mut aborted = BTreeSet::new();
     for (signal, code) in [(Signal::INT, Some(130)), (Signal::KILL, None)] {
         let mut running = Running::start(env.replab(&["up", "--headless"]).env("XDG_CACHE_HOME", &cache));
         let pid = running.pid();
@@ -376,12 +378,16 @@ fn aborted_first_start_does_not_block_the_next() {
         let (ended, out, err) = running.wait();
         assert_eq!(ended, code, "{out}{err}");
         assert_eq!(block_on(created_by(pid)).is_empty(), code.is_some(), "{out}{err}");
+        aborted.extend(env.labs_of(pid));
     }
 
     let mut next = env.replab(&["play", &lesson(&env, ""), "--headless"]);
     let (code, out, err) = Running::start(next.env("XDG_CACHE_HOME", &cache)).wait();
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(!err.contains("waiting"), "{out}{err}");
+
+    assert!(env.replab(&["clean"]).status().unwrap().success());
+    env.assert_gone(&aborted);
 }
 
 /// Behind the same firewall, sidecar relays let a lesson that cuts links play in containers.

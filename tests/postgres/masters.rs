@@ -7,10 +7,12 @@ mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replab_model::Model;
 use replab_model::commands::Rate;
 use replab_model::lab::messages::WriterPlan;
 use replab_model::nodes::topology::Topology;
 use replab_model::primaries::row_changes::WriterChanges;
+use replab_model::primaries::subscriptions::SubscriptionState;
 use replab_pg::sql::shared_rows;
 
 use crate::support::harness::Harness;
@@ -100,9 +102,15 @@ async fn run(major: u32, seed: u64) {
         }
     }
 
-    for command in ["pause by a", "pause by b", "diff a b"] {
-        harness.command(command).await;
-    }
+    harness.command("pause by a").await;
+    harness.command("pause by b").await;
+    // `diff` is refused until a server that was just started has reported its subscriptions.
+    let are_sampled = |m: Model| {
+        let mut subscriptions = m.shared.subscription_status.iter();
+        subscriptions.all(|one| one.state != SubscriptionState::Unseen)
+    };
+    harness.until_true("a sample of each subscription", are_sampled).await;
+    harness.command("diff a b").await;
 
     harness
         .until_true("the last writes", |m| m.ledger.counts().pending == 0)
@@ -199,9 +207,15 @@ async fn tables_change_everywhere_under_load() {
         assert_eq!(harness.psql("a", "SELECT to_regclass('keyless') IS NULL").await, "t");
     }
 
-    for command in ["pause by a", "pause by b", "diff a b"] {
-        harness.command(command).await;
-    }
+    harness.command("pause by a").await;
+    harness.command("pause by b").await;
+    // `diff` is refused until a server that was just started has reported its subscriptions.
+    let are_sampled = |m: Model| {
+        let mut subscriptions = m.shared.subscription_status.iter();
+        subscriptions.all(|one| one.state != SubscriptionState::Unseen)
+    };
+    harness.until_true("a sample of each subscription", are_sampled).await;
+    harness.command("diff a b").await;
 
     for node in ["a", "b"] {
         let errors = "SELECT sum(apply_error_count) FROM pg_stat_subscription_stats";

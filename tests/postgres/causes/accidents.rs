@@ -170,6 +170,10 @@ async fn failed_start_is_no_clean_stop(mut harness: Harness) {
 }
 
 async fn panic_is_no_stop_by_hand(mut harness: Harness) {
+    // A segment that is created during `rm` would keep the directory.
+    harness.quiesce_writer().await;
+    harness.command("heartbeat off").await;
+
     let remove_wal =
         "shell p pg_ctl restart && rm -r $PGDATA/pg_wal; psql -c 'SELECT pg_switch_wal()' -c CHECKPOINT; true";
     harness.command(remove_wal).await;

@@ -96,6 +96,22 @@ fn follow_past_the_fork() -> Vec<Step> {
     steps
 }
 
+/// Lets s1 write WAL of its own, so that it continues in the middle of one of p's records. The error depends on the
+/// bytes there, so both begin a new segment, and p fills its start with a known text.
+fn return_after_running_as_primary() -> Vec<Step> {
+    let has_received_all = "SELECT bool_and(flush_lsn >= pg_current_wal_lsn()) FROM pg_stat_replication";
+    steps([
+        run(&["pause", "heartbeat off", "sql p SELECT pg_switch_wal()"]),
+        vec![Step::UntilTrue("p", has_received_all)],
+        run(&[
+            "shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start && pg_ctl stop",
+            "sql p SELECT pg_logical_emit_message(false, 'filler', repeat('x', 8000))",
+            WRITE_WAL,
+            "shell s1 touch $PGDATA/standby.signal && pg_ctl start",
+        ]),
+    ])
+}
+
 /// Makes the new server x subscribe to all tables of p's database `shop`, where both have a table `notes`.
 fn subscribe(on_subscriber: &str, on_publisher: &str) -> Vec<Step> {
     let table = "CREATE TABLE notes (id int PRIMARY KEY, note text)";
@@ -261,11 +277,7 @@ cases! {
         reload("s1", "primary_slot_name = ''"),
         reload("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'"),
     ]);
-    invalid_record: "invalid-record" on "s1", run(&[
-        "shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start && pg_ctl stop",
-        WRITE_WAL,
-        "shell s1 touch $PGDATA/standby.signal && pg_ctl start",
-    ]);
+    invalid_record: "invalid-record" on "s1", return_after_running_as_primary();
     setting_below_primary: "setting-below-primary" on "s1", break_start_by_setting("max_connections = 20");
     target_not_reached: "target-not-reached" on "r", restore(&[RESTORE_COMMAND, "recovery_target_name = 'misspelt'"]);
     target_before_backup: "target-before-backup" on "r", restore(&[RESTORE_COMMAND, "recovery_target_lsn = '0/1'"]);

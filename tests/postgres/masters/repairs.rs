@@ -1,9 +1,8 @@
 //! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that
 //! differed.
 
-use std::time::Duration;
-
 use super::servers::{LARGE_VALUE, Servers};
+use crate::support::harness::DEADLINE;
 
 /// Makes both servers change the same rows, each without the other's change.
 async fn write_behind_a_cut(servers: &mut Servers, on_a: &str, on_b: &str) {
@@ -299,10 +298,7 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
     assert_refused(&mut servers, "ddl ALTER TABLE replab.items ADD COLUMN n int", &named).await;
     servers
         .lab
-        .during(
-            tokio::time::timeout(Duration::from_secs(5), holder.batch_execute("COMMIT")),
-            |_| (),
-        )
+        .during(tokio::time::timeout(DEADLINE, holder.batch_execute("COMMIT")), |_| ())
         .await
         .unwrap()
         .unwrap();

@@ -92,7 +92,7 @@ async fn data_in_flight_is_lost_on_hang_up() {
         let mut got = Vec::new();
         // A reset says the same as an end.
         drop(
-            timeout(Duration::from_secs(5), near.read_to_end(&mut got))
+            timeout(TIMEOUT, near.read_to_end(&mut got))
                 .await
                 .expect("it has ended"),
         );
