@@ -23,3 +23,12 @@ jobs:
         with:
           name: failures-${{ matrix.shard }}
           path: target/tmp/failures
+  macos-lints:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: bash .ci/macos-lints

@@ -503,7 +503,7 @@ fn verdicts_of_generated_programs_match_plain_sql() {
 
 #[lab_test]
 #[ignore = "long: the extended suite runs it"]
-fn verdicts_of_many_generated_programs_match_plain_sql() {
+fn verdicts_of_generated_programs_match_plain_sql_with_more_seeds() {
     assert_verdicts_match_sql(Backend::Process, 100..160, &ALL_TRIALS);
 }
 

@@ -187,6 +187,7 @@ pub fn all_tests() -> Vec<Test> {
 }
 
 fn run_as_child(name: &str) -> ExitCode {
+    stop::leave_session();
     let test = test_functions()
         .chain(items::generate(|lesson| name.contains(lesson)))
         .find(|test| test.name == name)

@@ -49,7 +49,7 @@ pub fn skip_without_privileges(why: &str) {
 }
 
 /// Whether the test runs as the user who started the run. If not, it should return, and the runner starts it as root.
-pub fn require_invoking_user() -> bool {
+fn require_invoking_user() -> bool {
     let has_dropped_root = std::env::var_os(CAN_RUN_AS_ROOT).is_some();
     ASKS_FOR_ROOT.store(has_dropped_root, Ordering::Relaxed);
     !has_dropped_root

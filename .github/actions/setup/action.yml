@@ -11,7 +11,7 @@ runs:
     # Ubuntu's apt knows no Debian archive, so the images come from debootstrap's default mirror.
     - run: echo "REPLAB_DEBIAN_MIRROR=$(sed -n 's/^DEF_MIRROR="\(.*\)"$/\1/p' /usr/sbin/debootstrap)" >>"$GITHUB_ENV"
       shell: bash
-    # For the extended suite, which fetches PostgreSQL and a toolchain for macOS with it.
+    # For the extended suite, which fetches PostgreSQL and etcd with it.
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none

@@ -184,7 +184,7 @@ fn a_dead_thread_is_found_as_plain_sql_finds_it() {
 
 #[lab_test]
 #[ignore = "long: the extended suite runs it"]
-fn dead_threads_of_many_programs_are_found_as_plain_sql_finds_them() {
+fn a_dead_thread_is_found_as_plain_sql_finds_it_with_more_seeds() {
     if Backend::Process.is_available() {
         examine_seeds(100..130, examine);
     }

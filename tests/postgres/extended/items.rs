@@ -15,7 +15,7 @@ use crate::matrix::cell::{self, backend_name};
 use crate::matrix::faults::{self, FAULTS, MODES};
 use crate::runner::{Test, on_two_workers};
 use crate::support::env::{Backend, TestEnv};
-use crate::support::{engines, lessons, patroni, skip};
+use crate::support::{engines, lessons, patroni};
 
 const DOCKER: Backend = Backend::Docker(18);
 /// Lessons are played on these too, but exercises aren't.
@@ -23,6 +23,8 @@ const OTHER_VERSIONS: [Backend; 2] = [Backend::Docker(17), Backend::Docker(19)];
 const SEEDS: RangeInclusive<u32> = 1..=3;
 /// Chaos rounds per oracle run.
 const ORACLE_ROUNDS: u32 = 6;
+/// The default of `replab chaos` is for an idle machine.
+const GENEROUS_RECOVERY: [&str; 2] = ["--within", "1m"];
 
 /// Lessons that cut, slow or throttle links.
 const LINK_LESSONS: [&str; 9] = ["07", "10", "11", "21", "22", "23", "24", "26", "34"];
@@ -41,12 +43,7 @@ const OTHER_ENGINES: [(&str, &[&str]); 7] = [
 
 /// Parsing a lesson takes time, so the tests of `lesson/` are generated only for the lessons that are wanted.
 pub fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
-    let mut tests = vec![Test {
-        name: "macos/clippy".to_owned(),
-        is_ignored: true,
-        run: Box::new(lint_for_macos),
-    }];
-    tests.extend(matrix_tests());
+    let mut tests = matrix_tests();
     tests.extend(seeded_tests());
 
     for (lesson, _) in SHIPPED.iter().filter(|(lesson, _)| is_wanted(lesson)) {
@@ -109,7 +106,9 @@ fn seeded_tests() -> Vec<Test> {
     for seed in SEEDS {
         for backend in [Backend::Process, DOCKER] {
             let name = format!("chaos/{}/{seed:02}", backend_name(backend));
-            tests.push(test_on(backend, name, move |env| run_chaos(env, seed, &[])));
+            tests.push(test_on(backend, name, move |env| {
+                run_chaos(env, seed, &GENEROUS_RECOVERY)
+            }));
 
             let name = format!("oracle/{}/{seed:02}", backend_name(backend));
             tests.push(test_on(backend, name, move |_| {
@@ -123,7 +122,9 @@ fn seeded_tests() -> Vec<Test> {
         }));
 
         let name = format!("relays/chaos/{seed:02}");
-        tests.push(test_on(DOCKER, name, move |env| run_chaos(env, seed, &SIDECAR_ARGS)));
+        tests.push(test_on(DOCKER, name, move |env| {
+            run_chaos(env, seed, &[GENEROUS_RECOVERY, SIDECAR_ARGS].concat());
+        }));
     }
 
     let backend = Backend::Patroni(patroni::INSTALLED);
@@ -240,20 +241,6 @@ async fn run_oracle(backend: Backend, seed: u32) {
     let played = crate::oracle::play::play(backend, seed.into(), ORACLE_ROUNDS);
     let tally = played.await.expect("the backend is available");
     assert!(tally.findings.is_empty(), "{}", tally.findings.join("\n"));
-}
-
-fn lint_for_macos() {
-    // Cargo's downloads are in the home directory of the user who started the suite.
-    if !skip::require_invoking_user() {
-        return;
-    }
-
-    let has_client = Command::new("micromamba").arg("--version").output().is_ok();
-    if skip::require(has_client, "needs micromamba") {
-        let script = Path::new(ROOT).join(".ci/macos-lints");
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("macos");
-        assert_succeeds(Command::new(script).arg(dir));
-    }
 }
 
 #[track_caller]

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use crate::runner::Test;
 
 /// A test with the first part in its name repeats the test that has the second part instead, if there is one.
-const VARIANTS: [(&str, &str); 8] = [
+const VARIANTS: [(&str, &str); 10] = [
     ("::in_docker_18", "::as_processes"),
     ("::in_docker_17", "::in_docker_18"),
     ("::in_docker_19", "::in_docker_18"),
@@ -15,6 +15,8 @@ const VARIANTS: [(&str, &str); 8] = [
     ("/docker-17/", "/docker-18/"),
     ("/docker-19/", "/docker-18/"),
     ("/patroni-18/", "/patroni/"),
+    ("_in_docker_on_17", "_in_docker_on_18"),
+    ("_with_more_seeds", ""),
 ];
 
 /// Families that repeat tests with other seeds, relays or engines.
@@ -24,6 +26,8 @@ pub(super) const FAMILIES: &[&str] = &[
     "chaos/",
     "engine/",
     "masters/",
+    "masters::an_independent_reader_",
+    "mismatches::seed_",
     "oracle/",
     "patroni::chaos::seed_",
     "relays/",
@@ -38,18 +42,14 @@ pub(super) const KEPT: &[&str] = &[
     "chaos/patroni/01",
     "chaos/processes/01",
     "masters/docker-18/01",
+    "masters::an_independent_reader_counts_the_same_on_",
+    "mismatches::seed_3_in_docker",
     "oracle/processes/01",
     "patroni::chaos::seed_01",
     "relays/chaos/01",
     "restore::seeded::seed_1::as_processes",
-    // One lesson on each engine, and with sidecar relays.
-    "engine/docker-28/24",
+    // One lesson with sidecar relays, and one on the only engine that tests/e2e/engines.rs leaves out.
     "engine/docker-28-containerd/22",
-    "engine/docker-28-ssh/59",
-    "engine/docker-28-tls/07",
-    "engine/podman-4/07",
-    "engine/podman-5/22",
-    "engine/podman-5-rootless/24",
     "relays/22",
     // Containers have their own code for signals, addresses, shells, logs, volumes and copies.
     "archive::archiving_is_turned_on*18",

@@ -1,7 +1,6 @@
 //! Terminates a test, with its processes and labs, when it times out or the run is interrupted.
 
 use std::collections::BTreeSet;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +10,7 @@ use std::{fs, io, thread};
 use replab::app::signals;
 use replab_runtime::docker::{self, Engine};
 use replab_runtime::owner;
-use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal, setsid};
 
 use crate::support::env::{self, block_on};
 
@@ -51,10 +50,16 @@ pub fn is_requested() -> bool {
     IS_REQUESTED.load(Ordering::Relaxed)
 }
 
+/// Gives the calling test its own session. There it survives Ctrl-C until its descendants have been listed. Linux also
+/// shares CPU time between sessions (sched(7), "The autogroup feature"), and each PostgreSQL process has its own, so in
+/// one session all tests together would get only as much as one backend.
+pub fn leave_session() {
+    setsid().expect("the runner started this test");
+}
+
 /// Runs a test's process until it exits, times out, or a stop is requested.
 pub fn run(command: &mut Command, timeout: Option<Duration>) -> io::Result<Outcome> {
-    // In its own group, it survives Ctrl-C until its descendants have been listed.
-    let mut child = command.process_group(0).spawn()?;
+    let mut child = command.spawn()?;
     let began = Instant::now();
     let outcome = loop {
         if let Some(status) = child.try_wait()? {
