@@ -107,7 +107,7 @@ fn seeded_tests() -> Vec<Test> {
         for backend in [Backend::Process, DOCKER] {
             let name = format!("chaos/{}/{seed:02}", backend_name(backend));
             tests.push(test_on(backend, name, move |env| {
-                run_chaos(env, seed, &GENEROUS_RECOVERY)
+                run_chaos(env, seed, &GENEROUS_RECOVERY);
             }));
 
             let name = format!("oracle/{}/{seed:02}", backend_name(backend));

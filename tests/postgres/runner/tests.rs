@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Signal, getppid, kill_process};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 
 use super::durations;
 use crate::support::env::{Backend, TestEnv};
@@ -191,12 +191,18 @@ fn shards_partition_the_extended_suite() {
 
 #[lab_test]
 async fn async_test_has_one_thread() {
-    assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::CurrentThread);
+    assert!(spawned_task_runs_on_this_thread().await);
 }
 
 #[lab_test(multi_thread)]
 async fn async_test_may_be_multi_threaded() {
+    assert!(!spawned_task_runs_on_this_thread().await);
     assert_eq!(Handle::current().metrics().num_workers(), 2);
+}
+
+async fn spawned_task_runs_on_this_thread() -> bool {
+    let thread_of_task = tokio::spawn(async { std::thread::current().id() });
+    thread_of_task.await.unwrap() == std::thread::current().id()
 }
 
 /// The lines of Rust below these directories for which `is_wrong` holds, each with its file.
