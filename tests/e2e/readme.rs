@@ -98,6 +98,10 @@ fn documented_commands_parse() {
         commands.len(),
         blocks.lines().filter(|line| !line.trim().is_empty()).count()
     );
+
+    // Parsing checks that a report can be written.
+    let writable = tempfile::tempdir().unwrap();
+    std::env::set_current_dir(&writable).unwrap();
     for command in commands {
         if let Err(why) = replab::cli::build_clap_command().try_get_matches_from(command.lines()) {
             panic!("{command}: {why}");
