@@ -108,8 +108,7 @@ struct Part<'a> {
 }
 
 impl Writer<'_> {
-    /// Returns how many lines the file has.
-    fn append_file(&mut self, path: &Path, mut lines: Lines, depth: usize) -> Result<usize, String> {
+    fn append_file(&mut self, path: &Path, mut lines: Lines, depth: usize) -> Result<(), String> {
         self.continue_with(path, 1);
         let mut scanner = Scanner::default();
         let mut text = Vec::new();
@@ -137,8 +136,16 @@ impl Writer<'_> {
         }
 
         let position = format!("{}:{lines_before}", path.display());
-        self.finish_file(&position, scanner.unfinished(), lines.ends_within_line)?;
-        Ok(lines_before)
+        let unfinished = scanner.unfinished();
+        self.finish_file(&position, unfinished, lines.ends_within_line)?;
+
+        // psql runs an included file's last statement even without a semicolon. A needless one does harm: after the
+        // rows of a COPY, psql 18.6 silently skips the lines that follow it.
+        if depth > 0 && unfinished.statement {
+            self.continue_with(path, lines_before);
+            self.append(b";\n")?;
+        }
+        Ok(())
     }
 
     /// Closes what a file has left open, with a warning. Only a dump that breaks off within a line of a row or of a
@@ -217,10 +224,7 @@ impl Writer<'_> {
         };
 
         self.append(b"\n")?;
-        let last_line = self.append_file(included, lines, part.depth + 1)?;
-        // psql runs a file's last statement even without a semicolon.
-        self.continue_with(included, last_line);
-        self.append(b";\n")?;
+        self.append_file(included, lines, part.depth + 1)?;
         self.continue_with(part.path, line);
         Ok(())
     }
@@ -244,4 +248,32 @@ impl Writer<'_> {
 #[expect(clippy::naive_bytecount, reason = "not worth a dependency")]
 fn count_lines(text: &[u8]) -> usize {
     text.iter().filter(|byte| **byte == b'\n').count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn included_file_gets_a_semicolon_only_after_an_unfinished_statement() {
+        let dir = tempfile::tempdir().unwrap();
+        let main = dir.path().join("main.sql");
+        std::fs::write(&main, "\\ir part.sql\n").unwrap();
+
+        for (part, needs_semicolon) in [("SELECT 1 -- one", true), ("COPY t FROM stdin;\n1\n\\.\n", false)] {
+            std::fs::write(dir.path().join("part.sql"), part).unwrap();
+            let Ok(Content::Sql(lines)) = input::open(&main) else {
+                panic!("it is a script");
+            };
+
+            let mut written = Vec::new();
+            let mut output = |bytes: &[u8]| {
+                written.extend_from_slice(bytes);
+                Ok(())
+            };
+            Script::write(&main, lines, "18.6", &mut output).unwrap();
+            let written = String::from_utf8(written).unwrap();
+            assert_eq!(written.lines().any(|line| line == ";"), needs_semicolon, "{written}");
+        }
+    }
 }
