@@ -329,10 +329,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn missing_socket_hints_at_starting_engine() {
+    async fn missing_socket_hints_at_starting_or_installing_engine() {
         let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock"))
             .await
             .expect_err("no engine");
-        assert_eq!(err.hint.as_deref(), Some(START_HINT));
+        let install = crate::install::docker_install_command();
+        let hint = err.hint.expect("a hint");
+        assert!(hint.ends_with(install.as_deref().unwrap_or(START_HINT)), "{hint}");
     }
 }

@@ -9,17 +9,16 @@ use crate::support::env::{Backend, TestEnv};
 
 #[lab_test]
 fn missing_runtime_exits_4_with_a_hint() {
+    let install_docker = replab_runtime::install::docker_install_command();
+    let get_docker = install_docker.as_deref().unwrap_or("systemctl start docker");
     let no_programs = ["--runtime", "process", "--pg-bin", "/nonexistent"];
     for (words, hints) in [
         ([&["play", "01"][..], &no_programs].concat(), &["--pg-bin"][..]),
         ([&["up", "--headless"][..], &no_programs].concat(), &["--pg-bin"]),
-        (
-            vec!["up", "--headless", "--runtime", "docker"],
-            &["systemctl start docker"],
-        ),
+        (vec!["up", "--headless", "--runtime", "docker"], &[get_docker]),
         (
             vec!["play", "01", "--postgres", "98"],
-            &["--postgres 18", "--pg-bin", "systemctl start docker"],
+            &["--postgres 18", "--pg-bin", get_docker],
         ),
     ] {
         let out = replab(&words, no_engine);
