@@ -207,15 +207,9 @@ async fn tables_change_everywhere_under_load() {
         assert_eq!(harness.psql("a", "SELECT to_regclass('keyless') IS NULL").await, "t");
     }
 
-    harness.command("pause by a").await;
-    harness.command("pause by b").await;
-    // `diff` is refused until a server that was just started has reported its subscriptions.
-    let are_sampled = |m: Model| {
-        let mut subscriptions = m.shared.subscription_status.iter();
-        subscriptions.all(|one| one.state != SubscriptionState::Unseen)
-    };
-    harness.until_true("a sample of each subscription", are_sampled).await;
-    harness.command("diff a b").await;
+    for command in ["pause by a", "pause by b", "diff a b"] {
+        harness.command(command).await;
+    }
 
     for node in ["a", "b"] {
         let errors = "SELECT sum(apply_error_count) FROM pg_stat_subscription_stats";
