@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use super::applications::Lab;
 use crate::support::env::Backend;
 
-const TIMEOUT: Duration = Duration::from_mins(1);
+/// Two `initdb`s in new containers can take more than a minute beside the other tests.
+const TIMEOUT: Duration = Duration::from_mins(4);
 
 /// A cluster started from its files; removed with its data on drop.
 struct Cluster<'a>(&'a Path);
@@ -69,11 +70,7 @@ impl Cluster<'_> {
     }
 
     fn until(&self, node: &str, sql: &str, wanted: &str) {
-        self.until_within(TIMEOUT, node, sql, wanted);
-    }
-
-    fn until_within(&self, limit: Duration, node: &str, sql: &str, wanted: &str) {
-        let end = Instant::now() + limit;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let (_, printed) = self.compose(&["exec", "-T", node, "psql", "-U", "postgres", "-Atc", sql]);
             if printed == wanted {
@@ -179,7 +176,7 @@ fn ejected_cluster_archives_and_restores() {
 
     // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
     let state = "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'";
-    cluster.until_within(4 * TIMEOUT, "p", state, "quorum");
+    cluster.until("p", state, "quorum");
     cluster.run_from_readme("pg_basebackup");
     cluster.until("p", "INSERT INTO notes (note) VALUES ('before')", "INSERT 0 1");
     cluster.run_from_readme("pg_create_restore_point");
