@@ -357,6 +357,11 @@ impl<'a> Examiner<'a> {
                 }
             }
 
+            if ended.is_some() {
+                // A tap learns that the program has given up for lack of encryption only when it notices the close.
+                self.wait_for_evidence(|seen| seen.needs_encryption.is_some() || !seen.has_open_connections())
+                    .await;
+            }
             return Err(self.explain_missing_commit(ended, elsewhere).await);
         }
     }

@@ -147,6 +147,11 @@ fn format_ms(ms: u64) -> String {
 }
 
 impl Evidence {
+    /// Whether a connection of the program is open, as far as the taps have noticed.
+    pub fn has_open_connections(&self) -> bool {
+        !self.connections.is_empty()
+    }
+
     /// Records an event on a connection to a node.
     pub fn record_wire_event(&mut self, now: u64, connection_id: u64, node: &NodeName, event: WireEvent) {
         let connection = self
