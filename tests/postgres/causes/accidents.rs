@@ -170,13 +170,12 @@ async fn failed_start_is_no_clean_stop(mut harness: Harness) {
 }
 
 async fn panic_is_no_stop_by_hand(mut harness: Harness) {
-    // A segment that is created during `rm` would keep the directory.
-    harness.quiesce_writer().await;
-    harness.command("heartbeat off").await;
+    harness.command("shell p pg_ctl restart").await;
 
-    let remove_wal =
-        "shell p pg_ctl restart && rm -r $PGDATA/pg_wal; psql -c 'SELECT pg_switch_wal()' -c CHECKPOINT; true";
-    harness.command(remove_wal).await;
+    // Unlike `rm -r`, renaming is atomic, so the server can't create a file in between.
+    harness.command("shell p mv $PGDATA/pg_wal $PGDATA/removed").await;
+    let use_wal = "shell p psql -c 'SELECT pg_switch_wal()' -c CHECKPOINT; true";
+    harness.command(use_wal).await;
     let diagnosis = until_cause(&mut harness, "p", "checkpoint-missing").await;
     assert_eq!(
         (diagnosis.fix, diagnosis.lab_command),

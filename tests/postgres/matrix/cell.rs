@@ -505,6 +505,8 @@ struct ClientObserver {
     unknown_before: u64,
     /// A commit has waited for a standby for longer than [`STALL_US`].
     has_stalled: bool,
+    /// The primary has given up on a standby. A stall without that comes from a busy machine.
+    has_lost_standby: bool,
     /// Some write got no answer. Rerouting the clients doesn't in itself count as a disconnect.
     unanswered: bool,
     /// A client can't connect.
@@ -527,6 +529,7 @@ impl ClientObserver {
             .commits_awaiting_standby()
             .iter()
             .any(|commit| commit.age_us > STALL_US);
+        self.has_lost_standby |= model.primary_node().is_some_and(|node| node.senders().count() < 2);
     }
 
     fn symptom(&self, is_served: bool) -> Symptom {
@@ -534,7 +537,7 @@ impl ClientObserver {
             false if self.trouble => Symptom::Ends,
             false => Symptom::Waits,
             true if self.trouble || self.unanswered => Symptom::Reconnects,
-            true if self.has_stalled => Symptom::Pauses,
+            true if self.has_stalled && self.has_lost_standby => Symptom::Pauses,
             true => Symptom::Continues,
         }
     }
