@@ -79,6 +79,12 @@ pub fn is_alive(owner: &Owner) -> bool {
     ProcStat::read_if_alive(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
 }
 
+/// Whether the owner was started on this kernel since its last boot, but in another PID namespace, as in another
+/// container. Its process may be invisible from here, but its file locks and its sockets show whether it runs.
+pub fn is_in_other_container(owner: &Owner) -> bool {
+    owner.boot_id == boot_id() && is_known_to_differ(&owner.pid_ns, &pid_namespace())
+}
+
 /// The initial PID namespace, which contains all others (`PROC_PID_INIT_INO`).
 const FIRST_NAMESPACE: &str = "pid:[4026531836]";
 

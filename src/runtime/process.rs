@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use directories::LabFile;
+use directories::{DirLock, LabFile};
 use node::ProcessNode;
 use os_user::OsUser;
 pub use programs::{Programs, how_to_install, libraries_of_unpacked, library_path_env, program_environment};
@@ -74,6 +74,7 @@ impl Machine {
 pub struct ProcessRuntime {
     machine: Arc<Machine>,
     lab: PathBuf,
+    _lock: DirLock,
     templates: Mutex<Vec<template::CachedTemplate>>,
     nodes: Mutex<BTreeMap<NodeName, Arc<ProcessNode>>>,
     trash: Mutex<VecDeque<PathBuf>>,
@@ -103,7 +104,7 @@ impl ProcessRuntime {
         let lab = directories::labs_dir(&dirs).join(&owner.lab);
         let mode = account.parent_dir_mode();
         directories::create_dir(&lab, mode).failed(format!("create {}", lab.display()))?;
-        LabFile::write(&owner, &lab)?;
+        let lock = LabFile::write(&owner, &lab)?;
         for below in ["nodes", "trash"] {
             directories::create_dir(&lab.join(below), mode).failed("create the lab's directories")?;
         }
@@ -119,6 +120,7 @@ impl ProcessRuntime {
                 ports: Mutex::default(),
             }),
             lab,
+            _lock: lock,
             templates: Mutex::default(),
             nodes: Mutex::default(),
             trash: Mutex::default(),

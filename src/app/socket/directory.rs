@@ -56,7 +56,8 @@ pub fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
 fn socket_as_leftover(lab: &str, path: &Path) -> Option<Leftover> {
     let recorded = fs::read_to_string(path.with_extension(OWNER_EXTENSION)).ok();
     let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
-    let alive = accepts_connections(path) || recorded.as_ref().is_none_or(owner::is_alive);
+    let may_be_alive = |owner: &Owner| !owner::is_in_other_container(owner) && owner::is_alive(owner);
+    let alive = accepts_connections(path) || recorded.as_ref().is_none_or(may_be_alive);
 
     let uid = fs::symlink_metadata(path).ok()?.uid();
     let owner = Owner {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::directories::{self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX};
 use super::{ProcessErrorContext, fetch, runtime_error, template, tree};
-use crate::{Dirs, Leftover, Result, dir_entry_paths, owner};
+use crate::{Dirs, Leftover, Result, dir_entry_paths};
 
 /// The directory of a lab whose servers still run.
 pub const TREE: &str = "process tree";
@@ -102,7 +102,7 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
     if Some(&lab_file.owner) != leftover.owner.as_ref() {
         return Err(runtime_error(what, "it belongs to another lab by now").with_hint("list again"));
     }
-    if owner::is_alive(&lab_file.owner) && !leftover.alive {
+    if lab_file.has_live_owner() && !leftover.alive {
         return Err(runtime_error(what, "its owner is still running").with_hint("quit that replab first"));
     }
     if fetch::is_download_in_progress(dir) {

@@ -4,7 +4,7 @@
 //! shell must not split or expand the path. And when replab runs as root, servers run as another user, who must be able
 //! to reach the data.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -36,16 +36,41 @@ pub struct LabFile {
     /// The directory itself, so that a copy of the file proves nothing.
     #[serde(rename = "folder")]
     pub dir: PathBuf,
+    /// Whether the owner holds a lock on the directory. Earlier releases took none, and some file systems have none.
+    #[serde(default)]
+    is_locked: bool,
+}
+
+/// Shows to other containers that a directory is in use, until it is dropped or the process ends.
+#[derive(Debug)]
+#[must_use]
+pub struct DirLock {
+    _dir: File,
 }
 
 impl LabFile {
-    pub fn write(owner: &Owner, dir: &Path) -> Result<()> {
+    /// Marks a directory as this owner's, and locks it.
+    pub fn write(owner: &Owner, dir: &Path) -> Result<DirLock> {
+        let what = "write lab.json";
+        let opened = File::open(dir).failed(what)?;
         let file = Self {
             owner: owner.clone(),
             dir: dir.to_owned(),
+            is_locked: opened.try_lock().is_ok(),
         };
-        let text = serde_json::to_string_pretty(&file).failed("write lab.json")?;
-        write_atomic(&dir.join(LAB_FILE), text.as_bytes(), 0o600, None).failed("write lab.json")
+
+        let text = serde_json::to_string_pretty(&file).failed(what)?;
+        write_atomic(&dir.join(LAB_FILE), text.as_bytes(), 0o600, None).failed(what)?;
+        Ok(DirLock { _dir: opened })
+    }
+
+    /// Whether the owner still runs, or may.
+    pub fn has_live_owner(&self) -> bool {
+        if self.is_locked && owner::is_in_other_container(&self.owner) {
+            let is_free = File::open(&self.dir).is_ok_and(|dir| dir.try_lock_shared().is_ok());
+            return !is_free;
+        }
+        owner::is_alive(&self.owner)
     }
 
     /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to
@@ -61,7 +86,7 @@ impl LabFile {
             kind: kind.to_owned(),
             id,
             name,
-            alive: owner::is_alive(&self.owner),
+            alive: self.has_live_owner(),
             owner: Some(self.owner),
         }
     }
@@ -131,8 +156,8 @@ pub fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs
 #[cfg(target_os = "linux")]
 fn set_topdir_flag(dir: &Path) {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
-    let set = |file: fs::File| Ok(ioctl_setflags(&file, ioctl_getflags(&file)? | IFlags::TOPDIR)?);
-    if let Err(error) = fs::File::open(dir).and_then(set) {
+    let set = |file: File| Ok(ioctl_setflags(&file, ioctl_getflags(&file)? | IFlags::TOPDIR)?);
+    if let Err(error) = File::open(dir).and_then(set) {
         tracing::debug!(%error, dir = %dir.display(), "this file system doesn't support the TOPDIR flag");
     }
 }
@@ -359,12 +384,37 @@ mod tests {
             create_dir(dir, 0o700).expect("created");
         }
 
-        LabFile::write(&owner::this_process_as_owner("00000000"), &here).expect("written");
+        let _lock = LabFile::write(&owner::this_process_as_owner("00000000"), &here).expect("written");
         fs::copy(here.join(LAB_FILE), copy.join(LAB_FILE)).expect("copied");
         assert!(LabFile::read(&here).is_some());
         assert_eq!(LabFile::read(&copy), None);
         fs::set_permissions(&here, Permissions::from_mode(0o777)).expect("opened");
         assert_eq!(LabFile::read(&here), None, "any user could have written it");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn lock_shows_whether_an_owner_in_another_container_runs() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let owner = Owner {
+            pid: -1,
+            pid_ns: "pid:[1]".to_owned(),
+            ..owner::this_process_as_owner("00000000")
+        };
+        let lock = LabFile::write(&owner, dir.path()).expect("written");
+        let file = LabFile::read(dir.path()).expect("read");
+        assert!(file.has_live_owner());
+
+        // Closing isn't enough while another test's child holds a copy of the descriptor.
+        let DirLock { _dir: locked } = lock;
+        locked.unlock().expect("unlocked");
+        assert!(!file.has_live_owner());
+
+        let of_earlier_release = LabFile {
+            is_locked: false,
+            ..file
+        };
+        assert_eq!(of_earlier_release.has_live_owner(), owner::is_alive(&owner));
     }
 
     #[test]

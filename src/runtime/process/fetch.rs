@@ -18,7 +18,7 @@ use replab_pg::versions::VersionRequirement;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use super::directories::{self, LAB_FILE, LabFile};
+use super::directories::{self, DirLock, LAB_FILE, LabFile};
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, Programs, runtime_error};
 use crate::{Dirs, Leftover, Owner, ProgressSender, Result, dir_entry_paths, free_bytes};
@@ -158,12 +158,12 @@ impl LockedCache {
 
         let dir = self.dir.join(format!("{prefix}-{:08x}", fastrand::u32(..)));
         directories::create_dir(&dir, self.mode).failed(OPERATION)?;
-        let pending = PendingInstallation {
+        let lock = LabFile::write(owner, &dir).inspect_err(|_| drop(fs::remove_dir(&dir)))?;
+        Ok(PendingInstallation {
             dir,
             is_complete: false,
-        };
-        LabFile::write(owner, &pending.dir)?;
-        Ok(pending)
+            _lock: lock,
+        })
     }
 }
 
@@ -209,6 +209,7 @@ fn size_mb(dir: &Path) -> u64 {
 struct PendingInstallation {
     dir: PathBuf,
     is_complete: bool,
+    _lock: DirLock,
 }
 
 impl PendingInstallation {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::copy::{DirSize, size_of};
 use super::directories::{
-    self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX, create_dir, create_private_dir, write_atomic,
+    self, DirLock, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX, create_dir, create_private_dir, write_atomic,
 };
 use super::os_user::OsUser;
 use super::{Machine, ProcessErrorContext, node, run_blocking, runtime_error, tree};
@@ -149,6 +149,7 @@ struct PendingTemplate<'a> {
     dir: PathBuf,
     data: PathBuf,
     sockets: PathBuf,
+    _lock: DirLock,
 }
 
 impl<'a> PendingTemplate<'a> {
@@ -157,12 +158,13 @@ impl<'a> PendingTemplate<'a> {
         let name = format!("{UNFINISHED_PREFIX}{}-{:08x}", machine.owner.lab, fastrand::u32(..));
         let dir = directories::templates_dir(&machine.dirs).join(name);
         create_dir(&dir, machine.account.parent_dir_mode()).failed(what)?;
-        LabFile::write(&machine.owner, &dir)?;
+        let lock = LabFile::write(&machine.owner, &dir)?;
         let pending = Self {
             machine,
             data: dir.join("data"),
             sockets: dir.join("s"),
             dir,
+            _lock: lock,
         };
         for path in [&pending.data, &pending.sockets] {
             create_private_dir(path, &machine.account).failed(what)?;
