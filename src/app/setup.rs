@@ -8,7 +8,7 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
-use color_eyre::eyre::{Result, WrapErr};
+use color_eyre::eyre::{Result, WrapErr, eyre};
 use replab_pg::secret::TemplateKey;
 use replab_pg::versions::{SUPPORTED, VersionRequirement};
 use replab_recording::shipped;
@@ -103,8 +103,7 @@ pub async fn find_runtime(
 ) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::from_options(common, needs)?;
     let dirs = xdg_base_dirs()?;
-    capacity::check_writable(&dirs)
-        .map_err(|why| NoRuntimeError::new(vec![describe_runtime_error("directories", &why)]))?;
+    capacity::check_writable(&dirs).map_err(error_with_hint)?;
 
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
@@ -179,7 +178,7 @@ pub async fn find_runtime(
                 match process_runtime(common, programs, tools, &dirs, &lab).await {
                     Ok(runtime) => return Ok((runtime, info("process", dir))),
                     Err(why) if engine_without_image.is_some() => tried.push(describe_runtime_error("process", &why)),
-                    Err(why) => return Err(NoRuntimeError::new(vec![describe_runtime_error("process", &why)]).into()),
+                    Err(why) => return Err(error_with_hint(why)),
                 }
             }
             Err(why) => tried.push(describe_runtime_error("process", &why)),
@@ -411,6 +410,11 @@ async fn process_runtime(
     }
 
     Ok(runtime.into())
+}
+
+/// For an error that no other engine or PostgreSQL installation would avoid, such as a full disk.
+fn error_with_hint(error: RuntimeError) -> color_eyre::Report {
+    eyre!("{error}{}", format_hint_suffix(&error))
 }
 
 fn describe_runtime_error(runtime_name: &str, error: &RuntimeError) -> String {

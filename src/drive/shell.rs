@@ -59,7 +59,7 @@ async fn write_passfile_once(lab: &Context, node: &NodeName) -> Result<()> {
 pub fn shell_banner(lab: &Context, node: &NodeName) -> Vec<String> {
     let is_local = lab.runtime.engine_cli_and_name_prefix().is_none();
     let location = if is_local {
-        "on your own machine: rm removes real files"
+        "where replab runs: rm removes real files"
     } else {
         "in its container"
     };

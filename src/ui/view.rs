@@ -582,10 +582,11 @@ impl View {
         None
     }
 
-    /// Asks the app to copy a text. The toast says only "sent": whether a terminal took it can't be known, and some
-    /// refuse (tmux, where `set-clipboard` isn't `on`).
+    /// Asks the app to copy a text. The toast reports no success, because a terminal doesn't answer, and many ignore
+    /// the request.
     pub(super) fn copy_to_clipboard(&mut self, text: String, toast_suffix: &str) -> Intent {
-        self.show_toast(Tone::Good, format!("sent to the terminal's clipboard{toast_suffix}"));
+        let toast = format!("asked the terminal to copy{toast_suffix}; not all can");
+        self.show_toast(Tone::Plain, toast);
         Intent::Copy(text)
     }
 }

@@ -81,15 +81,12 @@ pub async fn run(common: &GlobalOptions) -> Result<u8> {
 async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let required = Requirements::from_options(common, RuntimeNeeds::default())?;
     let engine = Engine::connect().await;
-    let reachable = engine
-        .clone()
-        .map(|engine| format!("reachable at {}", engine.address()));
-    let mut checks = vec![DoctorCheck::from_result("docker engine", reachable)];
+    let dirs = paths::xdg_base_dirs()?;
+    let mut checks = vec![engine_check(&required, &engine, &dirs)];
     if let Ok(engine) = &engine {
         checks.extend(run_image_checks(&required, engine, probes).await);
     }
 
-    let dirs = paths::xdg_base_dirs()?;
     checks.extend(run_programs_checks(&required, &dirs));
 
     checks.extend(Tool::ALL.map(|tool| tool_check(common, tool, &dirs)));
@@ -147,6 +144,21 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
         Ok(exit::OK)
     } else {
         Ok(exit::ENGINE)
+    }
+}
+
+/// Reports the engine. A machine that has PostgreSQL needs none, so it gets no advice to install one.
+fn engine_check(required: &Requirements<'_>, engine: &Result<Engine, RuntimeError>, dirs: &Dirs) -> DoctorCheck {
+    let what = "docker engine";
+    let has_programs = || matches!(find_local_programs(required, dirs), Ok(LocalPrograms::Installed(_)));
+    match engine {
+        Ok(engine) => DoctorCheck::passed(what, format!("reachable at {}", engine.address())),
+        Err(_) if Engine::is_absent() && required.allows_process_runtime() && has_programs() => DoctorCheck::failed(
+            what,
+            "none, and none is needed: nodes run as processes".to_owned(),
+            None,
+        ),
+        Err(why) => DoctorCheck::from_result(what, Err(why.clone())),
     }
 }
 

@@ -83,7 +83,7 @@ fn nearly_full_disk_is_rejected_up_front() {
     ] {
         let (out, left) = on_a_disk_of(size, words);
         assert_eq!(out.code, 4, "{}{}", out.out, out.err);
-        in_order(&out.err, text);
+        in_order(out.err.lines().next().unwrap(), text);
         assert_eq!(left.trim(), "", "something was created");
     }
 }
