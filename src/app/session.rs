@@ -192,6 +192,11 @@ impl LabSession {
         }
     }
 
+    /// Whether something besides the screen depends on timely samples: a failure detector, an examiner or viewers.
+    pub fn has_other_observers(&self) -> bool {
+        self.detector.is_some() || !self.states.is_closed() || self.classroom.is_sharing()
+    }
+
     /// The time since the lab started.
     pub fn now(&self) -> Stamp {
         Stamp(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))

@@ -122,6 +122,10 @@ impl Classroom {
         std::mem::take(&mut state.show_invite)
     }
 
+    pub fn is_sharing(&self) -> bool {
+        lock_ignoring_poison(&self.0).presenter.is_some()
+    }
+
     /// The class status for the presenter; None while nothing is shared.
     pub fn class_status(&self) -> Option<ClassStatus> {
         lock_ignoring_poison(&self.0)

@@ -7,6 +7,7 @@ use replab_model::commands::CommandOrigin;
 use replab_model::lab::journal::Tone;
 use replab_model::lab::messages::Msg;
 use replab_model::{Lab, Stamp};
+use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
 use replab_ui::bindings::TABLE;
@@ -16,8 +17,9 @@ use replab_ui::start_menu::{MenuTarget, StartIntent, StartMenu};
 use replab_ui::windows::command::CommandWindow;
 use replab_ui::windows::help::HelpWindow;
 use replab_ui::windows::share::ShareWindow;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use self::idle::IdleTimer;
 use self::screen::Screen;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
@@ -27,6 +29,7 @@ use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
 use crate::cli::GlobalOptions;
 
+mod idle;
 pub(super) mod inputs;
 pub(super) mod screen;
 mod shell_keys;
@@ -41,7 +44,7 @@ const MIN_FRAME_INTERVAL: Duration = Duration::from_millis(33);
 /// The frame interval while only routine messages arrive: drawing is an idle lab's main cost.
 const ROUTINE_FRAME_INTERVAL: Duration = Duration::from_millis(150);
 /// The frame interval while no operation runs: the servers aren't sampled more often.
-const IDLE_FRAME_INTERVAL: Duration = Duration::from_millis(250);
+const QUIET_FRAME_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How far before the present the history view starts.
 const STEP_BACK_US: u64 = 5_000_000;
@@ -107,8 +110,9 @@ pub async fn show_lab_until_quit(
         session,
         past: None,
     };
-    let mut clock = interval(TICK);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let idle_mode = live.session.context.idle_mode.clone();
+    let mut idle_timer = IdleTimer::new();
+    let mut clock = idle_mode.interval(TICK);
     let mut drawn_at = Instant::now();
     let mut next_frame_at = drawn_at;
     let mut progress = ProgressTracker::default();
@@ -117,6 +121,8 @@ pub async fn show_lab_until_quit(
         if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared, &course) {
             live.screen.view.show_toast(Tone::Warn, warning);
         }
+
+        idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
         if Instant::now() >= next_frame_at {
             if let Some(script) = live.session.lab.shared.lesson() {
@@ -139,7 +145,7 @@ pub async fn show_lab_until_quit(
                     }
                     continue;
                 }
-                _ = clock.tick() => {
+                () = clock.tick() => {
                     live.session.handle_message(Msg::Tick);
                     continue;
                 }
@@ -148,6 +154,7 @@ pub async fn show_lab_until_quit(
             },
         };
 
+        idle_timer.restart();
         next_frame_at = drawn_at + MIN_FRAME_INTERVAL;
         if let Some(quit_mode) = live.handle_key(input)? {
             return Ok(quit_mode);
@@ -178,7 +185,8 @@ impl LiveScreen<'_> {
     fn time_until_next_frame(&self) -> Duration {
         match &self.past {
             Some(playhead) if playhead.is_playing() => MIN_FRAME_INTERVAL,
-            _ if self.session.lab.shared.ops.is_empty() => IDLE_FRAME_INTERVAL,
+            _ if self.session.context.idle_mode.is_on() => IDLE_INTERVAL,
+            _ if self.session.lab.shared.ops.is_empty() => QUIET_FRAME_INTERVAL,
             _ => ROUTINE_FRAME_INTERVAL,
         }
     }

@@ -11,6 +11,7 @@ use replab_model::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_model::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
+use replab_observe::idle::IdleMode;
 use replab_pg::conf::{InvalidSetting, PASSFILE, Setting};
 use replab_pg::conninfo;
 use replab_pg::console::Privileges;
@@ -54,6 +55,7 @@ pub struct Context {
     pub out: mpsc::Sender<Msg>,
     /// Cancelled when the lab ends: all its tasks end then.
     pub shutdown: CancellationToken,
+    pub idle_mode: IdleMode,
     pub(super) cluster: Cluster,
     pub(super) network: Network,
     pub(super) clients: Clients,
@@ -93,6 +95,7 @@ impl Context {
             key,
             out,
             shutdown: CancellationToken::new(),
+            idle_mode: IdleMode::default(),
             cluster: Cluster::default(),
             network: Network::default(),
             clients: Clients::default(),

@@ -218,16 +218,15 @@ async fn launch_and_wait_until_ready(lab: &Context, node: &NodeName, upstream: O
 
 pub fn spawn_sampler(lab: &Context, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
-        let subscribes = lab.cluster.has_groups.load(Ordering::Relaxed);
-        replab_observe::sample_until_stopped(
-            node.clone(),
-            handle.control.clone(),
-            lab.cluster.addresses.clone(),
-            subscribes,
-            Arc::clone(&lab.cluster.store.is_used),
-            lab.out.clone(),
-            handle.sampler_token.clone(),
-        );
+        let sampling = replab_observe::Sampling {
+            addresses: lab.cluster.addresses.clone(),
+            with_subscriptions: lab.cluster.has_groups.load(Ordering::Relaxed),
+            archives: Arc::clone(&lab.cluster.store.is_used),
+            idle_mode: lab.idle_mode.clone(),
+            out: lab.out.clone(),
+        };
+        let stop = handle.sampler_token.clone();
+        replab_observe::sample_until_stopped(node.clone(), handle.control.clone(), sampling, stop);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Samples the nodes, each on the lab's own connection. A sample that fails becomes a message, too.
 
 pub mod addresses;
+pub mod idle;
 pub mod probe;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use addresses::AddressBook;
+use idle::IdleMode;
 use replab_model::NodeName;
 use replab_model::lab::messages::Msg;
 use replab_model::nodes::sample::{NodeObservation, Observation, Role};
@@ -37,22 +39,32 @@ pub async fn tick_unless_stopped(clock: &mut Interval, stop: &CancellationToken)
     stop.run_until_cancelled(clock.tick()).await.is_some()
 }
 
-/// Samples a node until `stop`, and sends the results to `out`.
-///
-/// `with_subscriptions` also samples its subscriptions to other groups. `archives` is set once it has an archiver.
-pub fn sample_until_stopped(
-    node: NodeName,
-    control: Control,
-    addresses: AddressBook,
-    with_subscriptions: bool,
-    archives: Arc<AtomicBool>,
-    out: mpsc::Sender<Msg>,
-    stop: CancellationToken,
-) {
+/// What the samplers of all nodes of a lab have in common.
+#[derive(Debug)]
+pub struct Sampling {
+    pub addresses: AddressBook,
+    /// Whether a node's subscriptions to other groups are sampled too.
+    pub with_subscriptions: bool,
+    /// Set once a node has an archiver.
+    pub archives: Arc<AtomicBool>,
+    pub idle_mode: IdleMode,
+    pub out: mpsc::Sender<Msg>,
+}
+
+/// Samples a node until `stop`, and sends the results to `sampling.out`.
+pub fn sample_until_stopped(node: NodeName, control: Control, sampling: Sampling, stop: CancellationToken) {
+    let Sampling {
+        addresses,
+        with_subscriptions,
+        archives,
+        idle_mode,
+        out,
+    } = sampling;
+
     tokio::spawn(async move {
-        let mut clock = skipping_interval(SAMPLE_INTERVAL);
+        let mut clock = idle_mode.interval(SAMPLE_INTERVAL);
         let mut turn = 0_u32;
-        while tick_unless_stopped(&mut clock, &stop).await {
+        while stop.run_until_cancelled(clock.tick()).await.is_some() {
             turn += 1;
             let with_locks = turn.is_multiple_of(LOCKS_EVERY);
             let sampled = stop

@@ -4,8 +4,9 @@
 mod by_hand;
 mod exit;
 mod homework;
+mod idle;
 mod jobs;
-mod learner;
+pub mod learner;
 mod leftovers;
 mod lessons;
 mod shell_pane;

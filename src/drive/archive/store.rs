@@ -9,7 +9,6 @@ use replab_model::archive::listing::{StoreListing, StoredBackup};
 use replab_model::lab::messages::Msg;
 use replab_model::nodes::sample::Observation;
 use replab_model::{NodeName, escape_control_chars};
-use replab_observe::{skipping_interval, tick_unless_stopped};
 use replab_pg::control::Control;
 use replab_pg::{archive, sql};
 use tokio::sync::Mutex;
@@ -63,8 +62,8 @@ impl Context {
 pub fn watch_store(lab: &Arc<Context>) {
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let mut clock = skipping_interval(LIST_INTERVAL);
-        while tick_unless_stopped(&mut clock, &lab.shutdown).await {
+        let mut clock = lab.idle_mode.interval(LIST_INTERVAL);
+        while lab.shutdown.run_until_cancelled(clock.tick()).await.is_some() {
             let is_starting = lab.cluster.is_starting.load(Ordering::Relaxed);
             if lab.cluster.store.is_used.load(Ordering::Relaxed)
                 && !is_starting

@@ -8,7 +8,6 @@ use replab_model::patroni::Service;
 use replab_model::patroni::log::message_in;
 use replab_model::patroni::messages::is_routine;
 use replab_model::patroni::observations::PatroniObservation;
-use replab_observe::skipping_interval;
 
 use super::Patroni;
 use crate::Context;
@@ -42,7 +41,7 @@ async fn report_changes<F: Future<Output = PatroniObservation>>(
     interval: Duration,
     read: impl Fn() -> F,
 ) {
-    let mut clock = skipping_interval(interval);
+    let mut clock = lab.idle_mode.interval(interval);
     let mut last = None;
     loop {
         clock.tick().await;
@@ -68,7 +67,7 @@ async fn follow_api(lab: Arc<Context>, patroni: Arc<Patroni>, node: NodeName) {
 async fn follow_log(lab: Arc<Context>, node: NodeName) {
     let Ok(services) = lab.runtime.services() else { return };
     let service = Service::Patroni(node.clone());
-    let mut clock = skipping_interval(LOG_INTERVAL);
+    let mut clock = lab.idle_mode.interval(LOG_INTERVAL);
     let mut offset = 0;
     let mut last = String::new();
     loop {

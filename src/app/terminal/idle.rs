@@ -1,0 +1,102 @@
+//! Decides when a lab on the screen only waits for its reader, and can be sampled and drawn less often.
+
+use std::time::Duration;
+
+use replab_model::lessons::script::{Script, StepProgress};
+use replab_model::{Lab, LabStage};
+use tokio::time::Instant;
+
+/// How long nothing must have happened.
+const IDLE_AFTER: Duration = Duration::from_mins(1);
+
+pub(super) struct IdleTimer {
+    active_at: Instant,
+    journal_entries: usize,
+}
+
+impl IdleTimer {
+    pub fn new() -> Self {
+        Self {
+            active_at: Instant::now(),
+            journal_entries: 0,
+        }
+    }
+
+    /// Starts the minute again, as after a key.
+    pub fn restart(&mut self) {
+        self.active_at = Instant::now();
+    }
+
+    /// Whether the lab has neither measured anything nor changed its state for a minute. The journal reports each
+    /// change of state.
+    pub fn has_expired(&mut self, lab: &Lab) -> bool {
+        let entries = lab.shared.journal.total_entries_written();
+        if entries != self.journal_entries || is_measuring(lab) {
+            self.journal_entries = entries;
+            self.restart();
+        }
+        self.active_at.elapsed() >= IDLE_AFTER
+    }
+}
+
+fn is_measuring(lab: &Lab) -> bool {
+    let shared = &lab.shared;
+    let has_active_lesson = shared.lesson().is_some_and(|script| !waits_for_reader(script));
+    shared.stage != LabStage::Live || !shared.ops.is_empty() || has_active_lesson
+}
+
+/// A task doesn't count, because the lesson watches its goal and its forbidden conditions.
+fn waits_for_reader(script: &Script) -> bool {
+    let waits = matches!(
+        script.progress,
+        StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
+    );
+    script.is_over() || (waits && script.autoplay_since.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use replab_model::Stamp;
+    use replab_model::lab::messages::Msg;
+    use replab_model::lessons::script::Step;
+
+    use super::*;
+
+    fn lab_in(progress: StepProgress) -> Lab {
+        let mut lab = Lab::default();
+        lab.shared.stage = LabStage::Live;
+        lab.shared.script = Some(Script {
+            progress,
+            ..Script::new("a", "A lesson", "", vec![Step::default()])
+        });
+        lab
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lesson_that_waits_for_its_reader_becomes_idle() {
+        let since = Stamp(0);
+        for (progress, becomes_idle) in [
+            (StepProgress::Reading(since), true),
+            (StepProgress::Asking(since), true),
+            (StepProgress::AwaitingLearner(since), true),
+            (StepProgress::Watching { since, held: None }, false),
+        ] {
+            let lab = lab_in(progress.clone());
+            let mut timer = IdleTimer::new();
+            assert!(!timer.has_expired(&lab));
+            tokio::time::advance(IDLE_AFTER).await;
+            assert_eq!(timer.has_expired(&lab), becomes_idle, "{progress:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn journal_entry_ends_idle_mode() {
+        let mut lab = lab_in(StepProgress::Reading(Stamp(0)));
+        let mut timer = IdleTimer::new();
+        tokio::time::advance(IDLE_AFTER).await;
+        assert!(timer.has_expired(&lab));
+
+        replab_model::update(&mut lab, Stamp(0), Msg::Stalled(3_000));
+        assert!(!timer.has_expired(&lab));
+    }
+}
