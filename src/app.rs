@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::FromArgMatches as _;
+use cmd::homework::{AutomaticHandIns, OpenHandIn};
 use cmd::{
     chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send, testdb,
 };
@@ -394,8 +395,27 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
     }
 }
 
-/// Finds a runtime, opens the lab there, and shows it until it ends.
+/// Runs one lab. A lesson that a student plays leaves a hand-in, if the environment asks for that.
 async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
+    // `--record` and `--hand-in` name a file of their own.
+    let is_played_by_student = !mode.headless && matches!(spec.purpose, Purpose::Learning);
+    let mut hand_in = None;
+    if is_played_by_student
+        && common.record.is_none()
+        && let Some(hand_ins) = AutomaticHandIns::from_environment()?
+    {
+        hand_in = hand_ins.start(&mut spec, &common.open_course()?)?;
+    }
+
+    let outcome = Box::pin(find_runtime_and_run_lab(common, spec, mode)).await;
+    let handed_in = hand_in.map(OpenHandIn::finish).transpose();
+    let outcome = outcome?;
+    handed_in?;
+    Ok(outcome)
+}
+
+/// Finds a runtime, opens the lab there, and shows it until it ends.
+async fn find_runtime_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     spec.topology.settings.extend(common.settings.iter().cloned());
     setup::validate_settings(&spec.topology)?;
     if mode.keep && spec.topology.patroni.is_some() {

@@ -28,7 +28,7 @@ pub use exam::{ExamArgs, ExamLimits};
 pub use export::ExportArgs;
 pub use global_options::{GlobalOptions, RelaysChoice, RuntimeChoice, ThemeChoice};
 pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
-pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs};
+pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs, parse_student_name};
 pub use shell::ShellArgs;
 pub use testdb::TestdbArgs;
 pub use up::UpArgs;

@@ -36,6 +36,7 @@ pub struct GlobalOptions {
     pub settings: Vec<(String, String)>,
     /// Pause the writer while the nodes' disk has less free space than this, e.g. 2GB; 0 disables the limit.
     #[arg(long, global = true, value_name = "SIZE", default_value = "1GB", value_parser = parse_byte_size)]
+    #[arg(env = "REPLAB_DISK_FLOOR", hide_env_values = true)]
     pub disk_floor: u64,
     /// Record the lab into this file; otherwise the recording is saved in the state directory.
     #[arg(long, global = true, value_name = "FILE")]
@@ -49,6 +50,7 @@ pub struct GlobalOptions {
     pub join: Option<String>,
     /// Use the course in this folder instead of the built-in one.
     #[arg(long, global = true, value_name = "FOLDER")]
+    #[arg(env = "REPLAB_COURSE", hide_env_values = true)]
     pub course: Option<PathBuf>,
     /// Print JSON on standard output.
     #[arg(long, global = true)]

@@ -76,15 +76,16 @@ fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
 }
 
 fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
-    PossibleValuesParser::new(["first", "last", "best"]).map(|word: String| match word.as_str() {
+    PossibleValuesParser::new(["first", "last", "best", "highest"]).map(|word: String| match word.as_str() {
         "first" => AttemptRule::First,
         "best" => AttemptRule::Best,
+        "highest" => AttemptRule::Highest,
         _ => AttemptRule::Last,
     })
 }
 
 /// Normalises white space, and removes the invisible characters that come with a name copied from a web page.
-fn parse_student_name(text: &str) -> Result<String, String> {
+pub fn parse_student_name(text: &str) -> Result<String, String> {
     let name = text
         .split_whitespace()
         .collect::<Vec<_>>()

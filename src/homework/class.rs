@@ -18,7 +18,7 @@ use crate::{
 const NAMED_FILES: usize = 3;
 
 /// Which of a student's hand-ins for one lesson counts. Those with a damaged file or a changed lesson count only if
-/// there is no other.
+/// there is no other, except with [`Self::Highest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AttemptRule {
@@ -29,6 +29,8 @@ pub enum AttemptRule {
     Last,
     /// The one with the most points; of several, the first.
     Best,
+    /// The same, even if its file is damaged or its lesson was changed.
+    Highest,
 }
 
 impl AttemptRule {
@@ -37,6 +39,7 @@ impl AttemptRule {
             Self::First => "first",
             Self::Last => "last",
             Self::Best => "best",
+            Self::Highest => "highest",
         }
     }
 }
@@ -243,9 +246,10 @@ fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32
         let rank = match rule {
             AttemptRule::First => 0,
             AttemptRule::Last => *number,
-            AttemptRule::Best => all_points[*number] as usize,
+            AttemptRule::Best | AttemptRule::Highest => all_points[*number] as usize,
         };
-        (is_intact(hand_in), rank, Reverse(*number))
+        let is_preferred = rule == AttemptRule::Highest || is_intact(hand_in);
+        (is_preferred, rank, Reverse(*number))
     });
     let Some((number, chosen)) = chosen else { return 0 };
     chosen.counts = true;

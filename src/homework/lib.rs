@@ -94,10 +94,15 @@ impl Student {
         let platform_name = name.to_lowercase();
         let is_same_person = typed_name.split(' ').all(|word| platform_name.contains(word));
 
-        if is_same_person {
-            format!("{name} ({id})")
+        let label = if id == name {
+            name.clone()
         } else {
-            format!("{name} ({id}) as {}", self.name)
+            format!("{name} ({id})")
+        };
+        if is_same_person {
+            label
+        } else {
+            format!("{label} as {}", self.name)
         }
     }
 

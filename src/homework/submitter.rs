@@ -15,7 +15,7 @@ pub fn is_placeholder_name(name: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Submitter {
     pub name: String,
-    /// Moodle's participant number in this assignment, or Canvas's user ID.
+    /// Moodle's participant number in this assignment, Canvas's user ID, or the login name of a seat.
     pub id: String,
     /// Canvas's number of the file, if the name has Canvas's usual form.
     pub file_id: Option<String>,
@@ -40,7 +40,10 @@ impl Submitter {
             } else {
                 None
             };
-            if let Some(mut submitter) = canvas.or_else(|| Self::from_moodle(part)) {
+            if let Some(mut submitter) = canvas
+                .or_else(|| Self::from_moodle(part))
+                .or_else(|| Self::from_seat(part))
+            {
                 submitter.export = parts[..at].join("/");
                 return Some(submitter);
             }
@@ -69,6 +72,12 @@ impl Submitter {
         let (student, _) = part.split_once("_assignsubmission_")?;
         let (name, id) = student.rsplit_once('_')?;
         is_number(id).then(|| Self::new(name, id, None))
+    }
+
+    /// `ada.replab-seat`, the folder that a hosted class gives to the student with this login name.
+    fn from_seat(part: &str) -> Option<Self> {
+        let login = part.strip_suffix(".replab-seat")?;
+        Some(Self::new(login, login, None))
     }
 
     /// `lovelaceada_4711_98765_hw.replab`, with `LATE` before the numbers if it was late. The second number is the
@@ -151,6 +160,10 @@ mod tests {
             ("LATE_anon_Xk3pQ_98765_hw.replab", Some(("anon", "Xk3pQ"))),
             ("bob_22_1234_h.zip/Eve_9_assignsubmission_file/h", Some(("bob", "22"))),
             ("bob_22_text.html", Some(("bob", "22"))),
+            (
+                "in/a.b.replab-seat/ben.replab-seat/bob_12_3456_hw.replab",
+                Some(("a.b", "a.b")),
+            ),
             ("hw_2026_12_26.replab", None),
             ("hw_20261226_1015.replab", None),
             ("in/ada_4711.replab", None),

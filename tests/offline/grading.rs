@@ -148,6 +148,24 @@ fn the_attempt_that_counts_follows_the_rule() {
 }
 
 #[test]
+fn seats_count_by_their_folder_and_by_their_highest_attempt() {
+    let killed = played("ada", 1, 1);
+    let desk = Desk::new(&[
+        ("ada.replab-seat/killed", killed[..killed.len() - 1].to_vec()),
+        ("ada.replab-seat/second-look", played("ada", 2, 0)),
+        ("eve.replab-seat/forged", played("ben", 3, 0)),
+        ("ben.replab-seat/own", played("ben", 4, 1)),
+    ]);
+
+    let grades = desk.grades(&format!("{HW} --attempt highest"));
+    let students = grades["students"].as_array().unwrap().iter();
+    let points: Value = students
+        .map(|row| json!([row["platform_name"], row["points"]]))
+        .collect();
+    assert_eq!(points, json!([["ada", 5], ["ben", 5], ["eve", 3]]));
+}
+
+#[test]
 fn results_come_from_the_teachers_lesson() {
     let copy = copy_of(LESSON).text;
     let edited = |from: &str, to: &str, choice| {

@@ -20,7 +20,10 @@ use crate::app::print::{print, print_message};
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
 
+mod automatic;
 mod hand_in_file;
+
+pub(in crate::app) use automatic::{AutomaticHandIns, OpenHandIn};
 
 /// Writes a lesson without its solutions and notes.
 pub fn write_student_copy(
@@ -108,16 +111,7 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
         bail!(UsageError("a hand-in is a recording itself: omit --record".to_owned()));
     }
 
-    let hand_in = HandIn {
-        name,
-        fingerprint: StudentCopy::load(lesson, None)?.fingerprint,
-    };
-    for script in spec.by_version.values_mut().chain(&mut spec.script) {
-        script.hand_in = Some(hand_in.clone());
-    }
-
-    let file = HandInFile::create(out)?;
-    spec.recording = Some(file.recording_target()?);
+    let file = start_hand_in(&mut spec, lesson, &name, out)?;
 
     // As with `--record`, no other lab opens after this one.
     let recording = GlobalOptions {
@@ -125,7 +119,7 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
         ..common.clone()
     };
     let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
-    let checked = finish_hand_in(&file, &hand_in.name);
+    let checked = finish_hand_in(&file, &name);
     if (!common.quiet || !file.is_at_its_path())
         && let Ok(text) = &checked
     {
@@ -136,6 +130,21 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
     let code = played?;
     checked?;
     Ok(code)
+}
+
+/// Creates the file `out`, and has the lab record the lesson into it under the student's name.
+fn start_hand_in(spec: &mut LabSpec, lesson: &str, student: &str, out: &Path) -> Result<HandInFile> {
+    let hand_in = HandIn {
+        name: student.to_owned(),
+        fingerprint: StudentCopy::load(lesson, None)?.fingerprint,
+    };
+    for script in spec.by_version.values_mut().chain(&mut spec.script) {
+        script.hand_in = Some(hand_in.clone());
+    }
+
+    let file = HandInFile::create(out)?;
+    spec.recording = Some(file.recording_target()?);
+    Ok(file)
 }
 
 /// Replays the file as `grade` does. It is removed if the lab never started, so that the same command can be given

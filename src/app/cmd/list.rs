@@ -11,6 +11,7 @@ use replab_ui::start_menu::{CORE_MARK, MenuEntry, MenuTarget, StartMenu};
 use serde_json::json;
 
 use crate::app::cmd::doctor;
+use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::print::{print, print_json, print_message};
 use crate::app::setup::VersionGap;
 use crate::app::setup::tools::ToolGaps;
@@ -349,11 +350,15 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     });
     let gap = gap.map(|gap| format!("{}: {}", gap.summary(&lessons), gap.hint));
     let warnings = problems.chain(gap).chain(warning).map(|text| (Tone::Warn, text));
-    let notes = if notices.is_empty() {
+    let mut notes = if notices.is_empty() {
         warnings.collect()
     } else {
         notices
     };
+    if let Some(AutomaticHandIns { student, .. }) = AutomaticHandIns::from_environment()? {
+        let note = format!("Each lesson that you play is handed in to your teacher, as {student}.");
+        notes.push((Tone::Plain, note));
+    }
 
     let course = course.dir.is_some().then_some(course.title);
     Ok(StartMenu {

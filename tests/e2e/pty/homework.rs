@@ -241,3 +241,39 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     let text = std::io::read_to_string(flate2::read::MultiGzDecoder::new(fs::File::open(&out).unwrap())).unwrap();
     assert!(text.contains("~/copy.toml") && text.contains("~/state/") && !text.contains(home.trim_end_matches('/')));
 }
+
+/// The variables of a seat in a hosted class.
+#[lab_test]
+fn lessons_from_the_start_screen_are_handed_in_automatically() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    teacher(&env, "new course/hw.toml");
+    teacher(&env, "new course/course.toml");
+    let course = env.path().join("course");
+    let hand_ins = env.path().join("in");
+    fs::create_dir(&hand_ins).unwrap();
+
+    let variables = [
+        ("REPLAB_COURSE", course.to_str().unwrap()),
+        ("REPLAB_HAND_INS", hand_ins.to_str().unwrap()),
+        ("REPLAB_STUDENT", "ada"),
+    ];
+    let mut without_name = Terminal::start_in(&env, &variables[..2], &[], SMALL);
+    assert_eq!(without_name.exit(), 2, "{}", without_name.text());
+
+    let mut ada = Terminal::start_in(&env, &variables, &[], SMALL);
+    ada.until_text("as ada");
+    ada.keys("\r");
+    answer(&mut ada, "2");
+    leave(&env, &mut ada);
+
+    let grades: serde_json::Value = serde_json::from_str(&teacher(&env, "grade in --course course --json")).unwrap();
+    let student = &grades["students"][0];
+    assert_eq!(
+        (&student["name"], &student["points"]),
+        (&"ada".into(), &1.into()),
+        "{grades}"
+    );
+    assert_eq!(student["hand_ins"][0]["flags"], serde_json::json!([]));
+}
