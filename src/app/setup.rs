@@ -140,7 +140,8 @@ pub async fn find_runtime(
     if required.allows_docker() {
         match Engine::connect().await {
             Ok(engine) => {
-                let may_fetch = !required.allows_process_runtime();
+                // The kernel limits a container's CPU time more evenly than replab can limit that of processes.
+                let may_fetch = !required.allows_process_runtime() || needs.cpu_limits;
                 match try_docker(&required, &engine, &lab, may_fetch, probes).await {
                     Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
                     Ok(None) => engine_without_image = Some(engine),

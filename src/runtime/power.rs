@@ -23,7 +23,5 @@ pub trait Power: Nodes {
     fn thaw(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Limits a node to this share of one processor, in thousandths; None removes the limit. False if this runtime
     /// can't do that.
-    fn try_limit_cpu(&self, _node: &NodeName, _millicores: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
-        async { Ok(false) }
-    }
+    fn try_limit_cpu(&self, node: &NodeName, millicores: Option<u32>) -> impl Future<Output = Result<bool>> + Send;
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use cpu_limit::is_supported as supports_cpu_limits;
 use directories::{DirLock, LabFile};
 use node::ProcessNode;
 use os_user::OsUser;
@@ -25,6 +26,7 @@ use crate::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignoring_poiso
 
 pub mod clean;
 mod copy;
+mod cpu_limit;
 mod directories;
 pub mod fetch;
 mod files;

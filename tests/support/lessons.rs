@@ -7,11 +7,10 @@ use std::path::Path;
 use replab_recording::RecordingIndex;
 use replab_report::Report;
 
-/// Whether a lesson can be played as processes: Debian 12 has the programs of 15, and processes have no share of the
-/// processors.
+/// Whether a lesson can be played as processes: Debian 12 has the programs of 15.
 pub fn runs_as_processes(lesson: &str) -> bool {
     let scenario = replab_scenario::load(lesson).unwrap();
-    scenario.requires.is_none_or(|least| least <= 15) && !scenario.script.needs_cpu_shares()
+    scenario.requires.is_none_or(|least| least <= 15)
 }
 
 /// Panics unless the recording, played again from its messages alone, gives this report.

@@ -21,7 +21,7 @@ pub struct RuntimeNeeds {
     pub min_version: Option<u32>,
     /// Links between nodes that can be faulted.
     pub links: bool,
-    /// Per-server CPU limits, which only containers support.
+    /// Per-server CPU limits, which processes have only on Linux.
     pub cpu_limits: bool,
     /// Whether an installed PostgreSQL is tried before Docker, for a quick start.
     pub prefers_processes: bool,
@@ -68,8 +68,8 @@ impl<'a> Requirements<'a> {
         }
 
         let required = Self { common, needs };
-        if needs.cpu_limits && !required.allows_docker() {
-            let why = "  process: the lesson limits each server's CPU time, which needs containers; omit --runtime and --pg-bin";
+        if required.needs_containers() && !required.allows_docker() {
+            let why = "  process: the lesson limits each server's CPU time, which needs containers on this system; omit --runtime and --pg-bin";
             return Err(NoRuntimeError::new(vec![why.to_owned()]).into());
         }
         if needs.patroni.is_some() && !required.allows_process_runtime() {
@@ -84,7 +84,11 @@ impl<'a> Requirements<'a> {
     }
 
     pub fn allows_process_runtime(&self) -> bool {
-        self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.cpu_limits
+        self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs_containers()
+    }
+
+    fn needs_containers(&self) -> bool {
+        self.needs.cpu_limits && !replab_runtime::process::supports_cpu_limits()
     }
 
     /// The directory with PostgreSQL's programs, if the user named one.

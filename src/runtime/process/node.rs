@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::cpu_limit::{self, CpuLimit};
 use super::directories::{NodeDirs, create_private_dir};
 use super::supervisor::{LogReader, Postmaster};
 use super::tree::{self, Process};
@@ -41,6 +42,7 @@ pub struct ProcessNode {
     pub(super) events: EventSender,
     port: AtomicU16,
     pub(super) frozen: AtomicBool,
+    cpu_limit: Mutex<Option<CpuLimit>>,
     pub(super) server: Mutex<Option<Postmaster>>,
     pub(super) log: Mutex<LogReader>,
     /// Locked by what needs the node without a server: start and destroy.
@@ -63,6 +65,7 @@ impl ProcessNode {
             events: runtime.events.clone(),
             port: AtomicU16::new(port),
             frozen: AtomicBool::new(false),
+            cpu_limit: Mutex::default(),
             server: Mutex::default(),
             gate: tokio::sync::Mutex::default(),
             killed: tokio::sync::Mutex::default(),
@@ -295,6 +298,8 @@ impl ProcessNode {
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
+        // The limit would continue the processes.
+        self.try_limit_cpu(None).await?;
         let frozen = self
             .with_data_dir(&what, |data| tree::try_freeze_all(data, SIGNAL_TIMEOUT))
             .await?;
@@ -322,6 +327,25 @@ impl ProcessNode {
             self.events.send_state(&self.name, NodeState::Running).await;
         }
         Ok(())
+    }
+
+    /// Limits the server to this share of one processor, in thousandths; None removes the limit. False if the system
+    /// doesn't support that, or if the server is frozen.
+    pub async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
+        let what = format!("limit the CPU time of {}", self.name);
+        let earlier = lock_ignoring_poison(&self.cpu_limit).take();
+        run_blocking(&what, move || drop(earlier)).await?;
+
+        let Some(millicores) = millicores else {
+            return Ok(true);
+        };
+        if !cpu_limit::is_supported() || self.frozen.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+
+        let limit = CpuLimit::start(self.dirs.data.clone(), millicores).failed(what)?;
+        *lock_ignoring_poison(&self.cpu_limit) = Some(limit);
+        Ok(true)
     }
 
     fn refuse_if_down(&self, operation: &str) -> Result<()> {

@@ -27,4 +27,8 @@ impl Power for ProcessRuntime {
     async fn thaw(&self, node: &NodeName) -> Result<()> {
         self.node(node)?.thaw().await
     }
+
+    async fn try_limit_cpu(&self, node: &NodeName, millicores: Option<u32>) -> Result<bool> {
+        self.node(node)?.try_limit_cpu(millicores).await
+    }
 }

@@ -40,6 +40,10 @@ impl Process {
         list_processes_from_ps(&["-p", &pid.to_string()]).pop()
     }
 
+    pub fn pid(&self) -> i32 {
+        self.pid
+    }
+
     /// Whether this same process still runs. It is polled, so it runs no program and doesn't block.
     pub fn is_alive(&self) -> bool {
         if !cfg!(target_os = "linux") {

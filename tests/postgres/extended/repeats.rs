@@ -68,6 +68,7 @@ pub(super) const KEPT: &[&str] = &[
     "lab::links_and_faults*18",
     "lab::nodes_come_and_go*18",
     "lab::reset_restores*18",
+    "lesson/docker-18/05",
     "links::cuts_both_ways*18",
     "links::faults_outlast*18",
     "links::reused_address*18",
