@@ -585,7 +585,7 @@ impl View {
     /// Asks the app to copy a text. The toast reports no success, because a terminal doesn't answer, and many ignore
     /// the request.
     pub(super) fn copy_to_clipboard(&mut self, text: String, toast_suffix: &str) -> Intent {
-        let toast = format!("asked the terminal to copy{toast_suffix}; not all can");
+        let toast = format!("asked the terminal to copy{toast_suffix}; some terminals ignore that");
         self.show_toast(Tone::Plain, toast);
         Intent::Copy(text)
     }
