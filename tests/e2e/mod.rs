@@ -17,6 +17,7 @@ mod exam_triggers;
 mod export;
 mod fetch;
 mod goals;
+pub mod hosting;
 mod lesson_sql;
 mod masters;
 mod options_and_limits;

@@ -26,11 +26,17 @@ pub struct Browser {
 
 impl Browser {
     /// With a window of this many pixels.
-    pub fn start((width, height): (u32, u32)) -> Self {
+    pub fn start(size: (u32, u32)) -> Self {
+        Self::start_through(&[], size)
+    }
+
+    /// The same through a command that runs its arguments, such as `nsenter`.
+    pub fn start_through(wrapper: &[&str], (width, height): (u32, u32)) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let mut command = Command::new("sh");
+        let mut command = Command::new("env");
         command
-            .args(["-c", START])
+            .args(wrapper)
+            .args(["sh", "-c", START])
             .env("HOME", home.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());

@@ -7,6 +7,7 @@ pub mod empty_engine;
 pub mod engines;
 pub mod env;
 pub mod firewall;
+pub mod hosting;
 pub mod images;
 pub mod lessons;
 pub mod models;

@@ -6,6 +6,7 @@ use replab_model::lessons::script::{Step, StepKind};
 use super::shell_pane::LEAVE;
 use super::{SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::hosting::tab::Tab;
 use crate::support::screen::{lesson_lines, shown_commands, text_number};
 use crate::support::terminal::{Terminal, number_after};
 
@@ -28,13 +29,84 @@ pub enum Act {
     Sees(&'static str),
     /// Accepts the offer to try again.
     Retry,
+    /// Reloads the page, if the lab is in a browser.
+    Reload,
+}
+
+/// Where the learner plays: in a terminal, or in a browser.
+pub trait Screen {
+    fn text(&self) -> String;
+    fn keys(&mut self, text: &str);
+    fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T;
+
+    fn type_word(&mut self, word: &str) {
+        word.chars().for_each(|key| self.keys(&key.to_string()));
+    }
+
+    fn reload(&mut self) {}
+
+    fn until_text(&self, text: &str) {
+        self.until(text, |screen| screen.contains(text).then_some(()));
+    }
+
+    fn until_no(&self, text: &str) {
+        self.until(&format!("no more {text}"), |screen| {
+            (!screen.contains(text)).then_some(())
+        });
+    }
+}
+
+impl Screen for Terminal {
+    fn text(&self) -> String {
+        self.text()
+    }
+
+    fn keys(&mut self, text: &str) {
+        self.keys(text);
+    }
+
+    fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
+        self.until(what, probe)
+    }
+
+    fn type_word(&mut self, word: &str) {
+        self.type_word(word);
+    }
+}
+
+impl Screen for Tab {
+    fn text(&self) -> String {
+        Tab::text(self)
+    }
+
+    fn keys(&mut self, text: &str) {
+        Tab::keys(self, text);
+    }
+
+    fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
+        Tab::until(self, what, probe)
+    }
+
+    fn reload(&mut self) {
+        let text = text_number(&Tab::text(self));
+        Tab::reload(self);
+        Tab::until(self, "the same text", |screen| {
+            (text_number(screen) == text).then_some(())
+        });
+        self.browser().screenshot("seat-reloaded");
+
+        self.resize(SMALL);
+        Tab::until(self, "a small screen", |screen| {
+            screen.lines().next()?.ends_with("help").then_some(())
+        });
+    }
 }
 
 /// What to do before the turn whose first command, or the task whose text, contains these words.
 pub type Detour = (&'static str, &'static [Act]);
 
-struct Learner {
-    terminal: Terminal,
+struct Learner<S> {
+    terminal: S,
     detours: Vec<Detour>,
     commands_typed: u32,
     /// The number of the text on the screen.
@@ -59,7 +131,7 @@ fn turn_on(screen: &str) -> Option<String> {
     })
 }
 
-impl Learner {
+impl<S: Screen> Learner<S> {
     fn leave_shell(&mut self) {
         // The pane may have given way, and still have the keys.
         if self.terminal.text().contains("F12 leaves") {
@@ -290,7 +362,12 @@ impl Learner {
             }
             Act::Command(command) => {
                 self.leave_shell();
-                self.terminal.command(command);
+                self.terminal.keys(":");
+                self.terminal.until_text("type a command");
+                self.terminal.keys(command);
+                self.terminal.until_text(&format!(": {command}"));
+                self.terminal.keys("\r");
+                self.terminal.until_no("Tab completes");
             }
             Act::Sees(words) => self.terminal.until(words, |screen| {
                 let flat = screen
@@ -300,6 +377,7 @@ impl Learner {
                     .join(" ");
                 flat.contains(words).then_some(())
             }),
+            Act::Reload => self.terminal.reload(),
             Act::Retry => {
                 self.terminal.until_text("you try again");
                 self.terminal.keys(" ");
@@ -324,6 +402,13 @@ pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
             number_after(&terminal.text(), "PostgreSQL").map_or(15, |major| major as u32)
         }
     };
+
+    let mut terminal = play_on(terminal, lesson, major, detours);
+    leave(&env, &mut terminal);
+}
+
+/// The same on a screen of 80x24 that shows the lesson with this version of PostgreSQL. The lab stays open.
+pub fn play_on<S: Screen>(terminal: S, lesson: &str, major: u32, detours: &[Detour]) -> S {
     let scenario = replab_scenario::load(lesson).unwrap();
     let edition = scenario.by_version.range(..=major).next_back();
     let steps = &edition.map_or(&scenario.script, |(_, script)| script).steps;
@@ -346,5 +431,5 @@ pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
         learner.detours
     );
     learner.leave_shell();
-    leave(&env, &mut learner.terminal);
+    learner.terminal
 }

@@ -11,10 +11,12 @@ use replab_report::Report;
 use replab_scenario::{SHIPPED, Scenario};
 
 use super::{ROOT, is_blessing};
+use crate::e2e::hosting::env_and_image;
 use crate::matrix::cell::{self, backend_name};
 use crate::matrix::faults::{self, FAULTS, MODES};
 use crate::runner::{Test, on_two_workers};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::hosting::Resources;
 use crate::support::{engines, lessons, patroni};
 
 const DOCKER: Backend = Backend::Docker(18);
@@ -48,6 +50,11 @@ pub fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
 
     for (lesson, _) in SHIPPED.iter().filter(|(lesson, _)| is_wanted(lesson)) {
         tests.extend(lesson_tests(lesson));
+        tests.push(Test {
+            name: format!("lesson/image/{lesson}"),
+            is_ignored: true,
+            run: Box::new(|| play_in_image(lesson)),
+        });
     }
 
     for lesson in LINK_LESSONS.map(lesson_with_number) {
@@ -194,6 +201,16 @@ fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
         let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
         fs::copy(&recording, kept).unwrap();
     }
+}
+
+/// Plays a lesson in the image of `assets/hosting`, confined as in a seat.
+fn play_in_image(lesson: &str) {
+    let Some((_env, image)) = env_and_image("lab") else {
+        return;
+    };
+    let resources = Resources::new();
+    let home = resources.new_home();
+    assert_succeeds(&mut resources.run(&[&home, &image, "replab", "play", lesson, "--headless"]));
 }
 
 fn play_on_engine(env: &TestEnv, engine: &str, lesson: &str) {

@@ -25,6 +25,7 @@ pub(super) const FAMILIES: &[&str] = &[
     "causes::mistakes::seed_",
     "chaos/",
     "engine/",
+    "lesson/image/",
     "masters/",
     "masters::an_independent_reader_",
     "mismatches::seed_",
@@ -32,6 +33,12 @@ pub(super) const FAMILIES: &[&str] = &[
     "patroni::chaos::seed_",
     "relays/",
     "restore::seeded::seed_",
+];
+
+/// Tests that keep both cores busy for many minutes. Each is the beginning of a name.
+const NIGHTLY: [&str; 2] = [
+    "e2e::hosting::image::dockerfile_compiles_replab",
+    "e2e::hosting::kubernetes::",
 ];
 
 /// The repeats that always run. Each pattern is the beginning of a name, or its beginning and end around a `*`.
@@ -51,6 +58,10 @@ pub(super) const KEPT: &[&str] = &[
     // One lesson with sidecar relays, and one on the only engine that tests/e2e/engines.rs leaves out.
     "engine/docker-28-containerd/22",
     "relays/22",
+    // The image has no capabilities, and its own Patroni, etcd and HAProxy.
+    "lesson/image/05",
+    "lesson/image/57",
+    "lesson/image/70",
     // Containers have their own code for signals, addresses, shells, logs, volumes and copies.
     "archive::archiving_is_turned_on*18",
     "archive::full_store*18",
@@ -108,7 +119,8 @@ pub(super) fn remove(tests: &mut Vec<Test>) {
     let names: HashSet<String> = tests.iter().map(|test| test.name.clone()).collect();
     tests.retain(|test| {
         let is_kept = KEPT.iter().any(|pattern| matches(pattern, &test.name));
-        is_kept || !is_repeat(&test.name, &names)
+        let is_nightly = NIGHTLY.iter().any(|beginning| test.name.starts_with(beginning));
+        !is_nightly && (is_kept || !is_repeat(&test.name, &names))
     });
 }
 

@@ -1,0 +1,7 @@
+# Grades the hand-ins of all seats. Arguments are further options of `replab grade`.
+if [ -e /course/course.toml ]; then export REPLAB_COURSE=/course; fi
+
+# Each opening of a lesson leaves a hand-in, so the last one may be only a look at its first page.
+case " $* " in *" --attempt"*) ;; *) set -- --attempt highest "$@" ;; esac
+
+exec replab grade /hand-ins --report /grades/grades.csv --report /grades/grades.html "$@"

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# Builds a stage of assets/hosting/Dockerfile on stand-ins for its base images, and prints the image's name.
+# Usage: tests/hosting/build.sh lab|class [PROGRAM]
+#
+# With PROGRAM, the image gets that replab. Otherwise the Dockerfile compiles one, which takes several minutes.
+# It needs the image replab/postgres:18 (`replab image build`).
+set -euo pipefail
+stage=$1 program=${2:+$(realpath "$2")}
+cd "$(dirname "$0")/../.."
+
+# The tag changes with everything that the image is made of.
+inputs=(assets/hosting/{Dockerfile,entrypoint.sh,requirements.txt,hub,seat} tests/hosting/*.Dockerfile)
+if [ -n "$program" ]; then
+    repository=replab-test/$stage
+    inputs+=("$program")
+else
+    repository=replab-test/compiled-$stage
+    inputs+=(Cargo.* src scenarios assets docs)
+fi
+image=$repository:$(find "${inputs[@]}" -type f -printf '%p %s %T@\n' | sort | sha256sum | cut -c 1-12)
+
+exec 9<tests/hosting
+flock 9
+if docker image inspect "$image" >/dev/null 2>&1; then
+    echo "$image"
+    exit
+fi
+
+context=$(mktemp -d)
+trap 'rm -rf "$context"' EXIT
+build() { docker build --force-rm --network host "$@" >&2; }
+
+apt-config dump | grep -E '^Acquire::(https?::Proxy|Check-Valid-Until)' >"$context/apt.conf" || :
+cp /etc/ssl/certs/ca-certificates.crt "$context/ca.crt"
+build -f tests/hosting/stand-ins.Dockerfile --target debian -t replab-stand-in/debian "$context"
+
+if [ -n "$program" ]; then
+    rust=replab-stand-in/prebuilt
+    strip -o "$context/replab" "$program"
+    build -f tests/hosting/prebuilt.Dockerfile -t "$rust" "$context"
+else
+    rust=replab-stand-in/rust
+    build -f tests/hosting/stand-ins.Dockerfile --target rust -t "$rust" "$context"
+fi
+
+build -f assets/hosting/Dockerfile --target "$stage" -t "$image" \
+    --build-arg DEBIAN_IMAGE=replab-stand-in/debian --build-arg RUST_IMAGE="$rust" .
+
+# Earlier builds would fill the disk. One that a container still uses stays.
+for earlier in $(docker images --format '{{.Repository}}:{{.Tag}}' "$repository"); do
+    [ "$earlier" = "$image" ] || docker image rm "$earlier" >/dev/null 2>&1 || :
+done
+docker image prune --force --filter label=replab.stand-in >/dev/null
+echo "$image"
