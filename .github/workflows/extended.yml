@@ -32,3 +32,10 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/macos-lints
+  chart:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7.0.1
+      # Helm validates the values against the chart's schema.
+      - run: helm template jupyterhub --repo https://hub.jupyter.org/helm-chart --values assets/hosting/kubernetes/values.yaml >/dev/null

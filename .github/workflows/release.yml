@@ -1,4 +1,4 @@
-# Publishes archives and the install script for a tag such as v0.2.0. Started by hand, it only builds and tries them.
+# Publishes archives, the install script and the images for a tag such as v0.2.0. Started by hand, it only builds and tries them.
 name: release
 on:
   push:
@@ -64,3 +64,36 @@ jobs:
           path: out
           merge-multiple: true
       - run: bash .ci/publish out
+  images:
+    strategy:
+      matrix:
+        include:
+          - { machine: ubuntu-24.04, arch: amd64 }
+          - { machine: ubuntu-24.04-arm, arch: arm64 }
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 60
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - run: |
+          docker build -f assets/hosting/Dockerfile --target lab -t replab .
+          docker build -f assets/hosting/Dockerfile --target class -t replab-class .
+      - run: docker run --rm --network none --cap-drop ALL replab replab class 02 07 70 --headless
+      - if: github.ref_type == 'tag'
+        run: bash .ci/publish-images push ${{ matrix.arch }}
+        env:
+          GH_TOKEN: ${{ github.token }}
+  publish-images:
+    if: github.ref_type == 'tag'
+    needs: [images, publish]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - run: bash .ci/publish-images combine
+        env:
+          GH_TOKEN: ${{ github.token }}
