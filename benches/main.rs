@@ -4,6 +4,8 @@
 #[path = "../tests/support/bare.rs"]
 mod bare;
 mod bring_up;
+#[path = "../tests/support/browser.rs"]
+mod browser;
 mod check;
 mod common;
 #[path = "../tests/support/mutate.rs"]
@@ -18,6 +20,8 @@ mod frame;
 mod grade;
 #[path = "../tests/support/hand_ins.rs"]
 mod hand_ins;
+#[path = "../tests/support/hosting.rs"]
+mod hosting;
 #[path = "../tests/support/models/mod.rs"]
 mod models;
 mod patroni;
@@ -28,6 +32,7 @@ mod readers;
 mod relay;
 mod restore;
 mod scrub;
+mod seats;
 mod share;
 #[path = "../tests/support/skip.rs"]
 mod skip;
@@ -39,7 +44,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 17] = [
+const BENCHES: [(&str, Run); 18] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -53,6 +58,7 @@ const BENCHES: [(&str, Run); 17] = [
     ("relay", relay::run),
     ("restore", restore::run),
     ("scrub", scrub::run),
+    ("seats", seats::run),
     ("share", share::run),
     ("testdb", testdb::run),
     ("watch", watch::run),

@@ -112,6 +112,11 @@ impl Bench {
         self.words.is_empty() || self.words.iter().any(|word| case.contains(word.as_str()))
     }
 
+    /// Whether cases were asked for by name.
+    pub fn has_named_cases(&self) -> bool {
+        !self.words.is_empty()
+    }
+
     /// Divides the time budget among this many calls of [`Self::alternate`], unless cases or rounds were asked for.
     pub fn share_time_among(&mut self, comparisons: usize) {
         if self.words.is_empty() && self.rounds.is_none() {
