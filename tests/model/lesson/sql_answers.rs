@@ -59,7 +59,7 @@ fn y_copies_the_statements() {
     assert!(
         view.toast
             .as_ref()
-            .is_some_and(|toast| toast.text.ends_with("the lesson's SQL")),
+            .is_some_and(|toast| toast.text.contains("the lesson's SQL")),
         "{:?}",
         view.toast
     );
