@@ -378,7 +378,7 @@ impl LabSession {
             && let Ok(control) = self.context.control_connection(&node)
         {
             let stop = self.context.shutdown.child_token();
-            replab_observe::spawn_heartbeat(control, group, stop.clone());
+            replab_observe::spawn_heartbeat(control, group, self.context.idle_mode.clone(), stop.clone());
             self.heartbeats.insert(group, stop.drop_guard());
         }
     }

@@ -401,6 +401,10 @@ async fn process_runtime(
 
     capacity::raise_and_check_rlimits(true)?;
     let mut runtime = ProcessRuntime::new(owner::this_process_as_owner(lab), dirs, programs)?;
+    if let Some(warning) = capacity::noexec_warning(runtime.lab_dir()) {
+        print_notice(common, &warning);
+    }
+
     let mut prepared = capacity::check_disk_space(runtime.lab_dir(), common.disk_floor);
     if let Some(tools) = tools {
         prepared = prepared.and_then(|()| runtime.enable_services(tools));

@@ -24,10 +24,16 @@ impl IdleMode {
         *self.0.borrow()
     }
 
-    /// An interval that has this period, except in idle mode.
+    /// An interval that has this period, and [`IDLE_INTERVAL`] in idle mode.
     pub fn interval(&self, period: Duration) -> SlowingInterval {
+        self.interval_slowing_to(period, IDLE_INTERVAL)
+    }
+
+    /// An interval that has this period, and `idle_period` in idle mode.
+    pub fn interval_slowing_to(&self, period: Duration, idle_period: Duration) -> SlowingInterval {
         SlowingInterval {
             clock: skipping_interval(period),
+            idle_period,
             is_idle: self.0.subscribe(),
             ticked_at: Instant::now(),
         }
@@ -38,6 +44,7 @@ impl IdleMode {
 #[derive(Debug)]
 pub struct SlowingInterval {
     clock: Interval,
+    idle_period: Duration,
     is_idle: watch::Receiver<bool>,
     ticked_at: Instant,
 }
@@ -47,7 +54,7 @@ impl SlowingInterval {
     pub async fn tick(&mut self) {
         if *self.is_idle.borrow() {
             let idle_mode_ends = self.is_idle.wait_for(|is_idle| !is_idle);
-            let _ = timeout_at(self.ticked_at + IDLE_INTERVAL, idle_mode_ends).await;
+            let _ = timeout_at(self.ticked_at + self.idle_period, idle_mode_ends).await;
         }
 
         self.clock.tick().await;

@@ -26,6 +26,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Time between two heartbeats (facts, "Lag and detection"). At 100 ms they would keep step with the samples, and in
 /// some labs every second sample would find one in transit.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(99);
+/// The same in idle mode. A standby counts as silent after 500 ms, so this leaves time for a late beat.
+const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(299);
 
 /// Ticks immediately, then once per period. Missed ticks are skipped.
 pub fn skipping_interval(period: Duration) -> Interval {
@@ -117,11 +119,11 @@ async fn sample_node(control: &Control, with_subscriptions: bool, with_locks: bo
 }
 
 /// Writes a group's heartbeat until `stop`. A failed beat needs no message: the samples show why.
-pub fn spawn_heartbeat(control: Control, group: usize, stop: CancellationToken) {
+pub fn spawn_heartbeat(control: Control, group: usize, idle_mode: IdleMode, stop: CancellationToken) {
     tokio::spawn(async move {
-        let mut clock = skipping_interval(HEARTBEAT_INTERVAL);
+        let mut clock = idle_mode.interval_slowing_to(HEARTBEAT_INTERVAL, IDLE_HEARTBEAT_INTERVAL);
         let mut count = 0;
-        while tick_unless_stopped(&mut clock, &stop).await {
+        while stop.run_until_cancelled(clock.tick()).await.is_some() {
             count += 1;
             if let Err(why) = control.write_heartbeat(group, count).await {
                 tracing::debug!(%why, "no heartbeat");

@@ -1,6 +1,11 @@
 # Grades the hand-ins of all seats. Arguments are further options of `replab grade`.
 if [ -e /course/course.toml ]; then export REPLAB_COURSE=/course; fi
 
+if [ -z "$(find /hand-ins -type f -print -quit)" ]; then
+  echo "There are no hand-ins yet. A seat writes one as soon as its student opens a lesson." >&2
+  exit 2
+fi
+
 # Each opening of a lesson leaves a hand-in, so the last one may be only a look at its first page.
 case " $* " in *" --attempt"*) ;; *) set -- --attempt highest "$@" ;; esac
 

@@ -1,9 +1,12 @@
 //! Host requirements of a lab: disk space, writable directories and sufficient resource limits.
 
+use std::fs::Permissions;
 use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use replab_runtime::{Dirs, Result, RuntimeError, free_bytes};
+use rustix::fs::{Access, access};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const MIB: u64 = 1024 * 1024;
@@ -71,6 +74,21 @@ pub fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
             "make it writable, or choose another directory: {env_variable}=DIR"
         )),
     })
+}
+
+/// A warning if no script can run from this directory. The nodes' shells have their `pg_ctl` there.
+pub fn noexec_warning(dir: &Path) -> Option<String> {
+    let script = tempfile::NamedTempFile::new_in(dir).ok()?;
+    script.as_file().set_permissions(Permissions::from_mode(0o700)).ok()?;
+    if access(script.path(), Access::EXEC_OK).is_ok() {
+        return None;
+    }
+
+    Some(format!(
+        "{} is mounted with noexec, so the lab won't find a server that you start in its shells. \
+         Choose another directory: XDG_STATE_HOME=DIR",
+        dir.display()
+    ))
 }
 
 struct ResourceLimit {

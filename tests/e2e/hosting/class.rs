@@ -234,6 +234,42 @@ fn work_survives_a_new_login_the_hub_and_the_culler() {
 
 #[lab_test]
 #[ignore = "long: the extended suite runs it"]
+fn restart_applies_a_new_list_of_students() {
+    // Docker allows no @ in the name of a container.
+    const LATECOMER: &str = "ben.o_k@uni.example";
+    let Some((env, image)) = env_and_image("class") else {
+        return;
+    };
+    let class = Class::new(env.path(), &image, &["ada"]);
+    write_course(&class.file("course"));
+    class.up();
+
+    let too_early = class.compose(&["run", "--rm", "-T", "grade"]).output().unwrap();
+    assert_eq!(too_early.status.code(), Some(2));
+    assert!(!String::from_utf8_lossy(&too_early.stderr).contains("--hand-in"));
+
+    let tab = class.log_in("ada");
+    open_lesson(&tab, "2");
+    finish_quiz(&tab, "2");
+
+    let list = format!("{LATECOMER};{}\n", password_of(LATECOMER));
+    fs::write(class.file("students.csv"), list).unwrap();
+    output_of(&mut class.compose(&["restart"]));
+    class.wait_for_hub();
+    assert!(!class.has_seat("ada"));
+
+    tab.log_in(&class.url(), "ada", &password_of("ada"));
+    tab.until_text("Invalid username or password");
+    tab.submit_login(LATECOMER, &password_of(LATECOMER));
+    open_lesson(&tab, "2");
+    finish_quiz(&tab, "1");
+
+    output_of(&mut class.compose(&["stop"]));
+    assert_eq!(grade(&class), json!([["ada", 1], [LATECOMER, 0]]));
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
 fn seat_joins_the_teachers_class() {
     let Some((env, image)) = env_and_image("class") else {
         return;

@@ -1,5 +1,9 @@
 //! The image for a student's own machine. The extended suite also plays the lessons in it, as `lesson/image/NAME`.
 
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
+
+use super::class::QUIZ;
 use super::env_and_image;
 use crate::e2e::pty::learner;
 use crate::support::env::Backend;
@@ -55,22 +59,65 @@ fn unknown_user_plays_in_a_small_home() {
         return;
     };
     let resources = Resources::new();
-    let run = |size: &str, command: &str| {
-        let home = format!("--tmpfs=/home/student:size={size},mode=1777,exec");
+    let run = |options: &str, command: &str| {
+        let home = format!("--tmpfs=/home/student:mode=1777,exec,{options}");
         let mut run = resources.run(&["--user=54321:54321", &home, &image, "replab"]);
         run.args(command.split(' '));
         run
     };
 
-    output_of(&mut run("900m", "play 02 --headless"));
+    for (options, warns) in [("size=900m", false), ("size=900m,noexec", true)] {
+        let output = run(options, "testdb -- true").output().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{message}");
+        assert_eq!(message.contains("noexec"), warns, "{message}");
+    }
+    output_of(&mut run("size=900m", "play 02 --headless"));
 
-    let checks: Vec<serde_json::Value> = serde_json::from_str(&output_of(&mut run("900m", "doctor --json"))).unwrap();
+    let checks: Vec<serde_json::Value> =
+        serde_json::from_str(&output_of(&mut run("size=900m", "doctor --json"))).unwrap();
     assert!(checks.iter().all(|check| check["mend"].is_null()), "{checks:#?}");
 
-    let refused = run("100m", "play 02 --headless").output().unwrap();
+    let refused = run("size=100m", "play 02 --headless").output().unwrap();
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(4), "{message}");
     assert!(message.lines().next().unwrap().contains("MB are free"), "{message}");
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn hand_in_reaches_a_folder_of_the_students_own_machine() {
+    let Some((env, image)) = env_and_image("lab") else {
+        return;
+    };
+    let folder = env.path().join("homework");
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("quiz.toml"), QUIZ).unwrap();
+    // The image has no account for this user. Only root may give the folder away; other users keep their own id.
+    let _ = chown(&folder, Some(54321), None);
+    let uid = fs::metadata(&folder).unwrap().uid();
+
+    let resources = Resources::new();
+    let options = format!(
+        "-it {} -v {}:/work -w /work --user {uid}",
+        resources.new_home(),
+        folder.display()
+    );
+    let command = format!("{options} {image} replab play quiz.toml --hand-in ada.replab --name Ada");
+    let words: Vec<&str> = command.split(' ').collect();
+    let mut terminal = Terminal::start_program(&env, &[], resources.run_words(&words), SIZE);
+    for (text, key) in [
+        ("Which server accepts writes?", "2"),
+        ("A standby only reads", " "),
+        ("Finished", "q"),
+        ("destroy the lab", "\r"),
+    ] {
+        terminal.until_text(text);
+        terminal.keys(key);
+    }
+    assert_eq!(terminal.exit(), 0);
+
+    assert_eq!(fs::metadata(folder.join("ada.replab")).unwrap().uid(), uid);
 }
 
 /// The other tests give the Dockerfile the program that is built already.

@@ -125,4 +125,8 @@ fn seats_run_on_two_nodes_and_a_deleted_pod_keeps_its_progress() {
     cluster.kubectl("wait --for=condition=Ready --timeout=3m pod/grade");
     let grades = cluster.kubectl("exec grade -- sh /usr/local/lib/replab/hub/grade.sh --json");
     assert_eq!(points(&grades), json!([["ada", 1], ["ben", 0]]));
+
+    let copy = env.path().join("grades");
+    cluster.kubectl(&format!("cp grade:/grades {}", copy.display()));
+    assert!(copy.join("grades.csv").is_file());
 }

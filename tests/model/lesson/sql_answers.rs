@@ -1,6 +1,7 @@
 //! The SQL that a lesson has run is shown below the text after it.
 
 use replab_model::commands::CommandOrigin;
+use replab_model::lab::journal::Tone;
 use replab_model::lab::messages::{Msg, Playback};
 use replab_model::nodes::sql_result::SqlResult;
 use replab_ui::keys::{Intent, Key};
@@ -59,7 +60,7 @@ fn y_copies_the_statements() {
     assert!(
         view.toast
             .as_ref()
-            .is_some_and(|toast| toast.text.contains("the lesson's SQL")),
+            .is_some_and(|toast| toast.tone == Tone::Plain && toast.text.contains("the lesson's SQL")),
         "{:?}",
         view.toast
     );
