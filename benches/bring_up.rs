@@ -10,12 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use futures_util::future::join_all;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_pg::TemplateKey;
-use replab_runtime::AnyRuntime;
 use replab_runtime::docker::{DockerRuntime, Engine, Image};
 use replab_runtime::process::{ProcessRuntime, Programs, clean};
-use replab_runtime::{Dirs, owner};
+use replab_runtime::{AnyRuntime, Dirs, owner};
 
 use crate::common::lab::{StartupTimes, drive};
 use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes};

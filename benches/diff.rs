@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use replab::app::session::{LabSession, TICK};
-use replab_model::commands::{Command, CommandOrigin, Rate};
-use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::{Command, CommandOrigin, Rate};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::{LabStage, Model};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};

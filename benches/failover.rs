@@ -13,9 +13,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::{LabSession, TICK};
-use replab_model::commands::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
-use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::{LabStage, Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{Lab, Lsn, Model, Stamp, update};
 use replab_ui::{ColourMode, Panel, Shade, View};
 

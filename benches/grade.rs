@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use replab_model::Stamp;
-use replab_model::lab::messages::{Msg, Playback};
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::HandIn;
 use replab_recording::messages;
 use replab_scenario::{StudentCopy, parse};

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::LabSession;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::{LabStage, Model, Node};
 use replab_pg::TemplateKey;
 use replab_runtime::docker::{self, DockerRuntime, Engine, ImageChoice};

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use replab_drive::{Context, Endpoint, RoleHolders};
 use replab_model::NodeName;
-use replab_model::basics::terms::Stream;
-use replab_model::nodes::topology::Topology;
-use replab_model::work::ledger::Ack;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::ledger::Ack;
+use replab_model::vocabulary::terms::Stream;
 use replab_pg::TemplateKey;
 use replab_pg::conf::{self, PASSFILE, Upstream};
 use replab_relay::DialTarget;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use replab::app::session::LabSession;
 use replab_model::LabStage;
-use replab_model::archive::ArchiveMode;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use replab_runtime::process::Programs;
 use tokio_postgres::{Client, NoTls};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::replication::sync_rule::SyncRule;
 
 mod chaos;
 mod clean;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use replab_drive::Context;
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::vocabulary::ids::OpId;
 use replab_pg::TemplateKey;
 use replab_runtime::{AnyRuntime, owner};
 use tokio::sync::mpsc;

@@ -2,8 +2,8 @@
 //! WAL positions.
 
 use replab_model::Stamp;
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::{NodeObservation, Observation};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
 use serde_json::Value;
 
 use super::Run;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use replab::app::session::LabSession;
-use replab_model::commands::{Command, CommandOrigin};
-use replab_model::lab::messages::{LabConfig, WriterPlan};
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::{Command, CommandOrigin};
+use replab_model::cluster::messages::{LabConfig, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::{Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_runtime::process::{ProcessRuntime, Programs};

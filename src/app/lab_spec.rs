@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::lab::messages::{LabConfig, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::Script;
-use replab_model::nodes::topology::Topology;
 use replab_scenario::{Edition, LoadError, Scenario};
 
 use crate::app::cmd::{chaos, exam, testdb};

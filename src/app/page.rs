@@ -9,7 +9,7 @@ use capture::FrameCapture;
 use color_eyre::eyre::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 use replab_model::{Lab, Stamp, update};
 use replab_recording::RecordingIndex;
 use replab_report::markup::Markup;

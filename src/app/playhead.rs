@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use replab_model::{Lab, Stamp};
 use replab_recording::keyframes::RecordingSource;
 use replab_recording::{RecordingIndex, RecordingPlayer};
-use replab_ui::keys::Seek;
+use replab_ui::input::keys::Seek;
 use replab_ui::past::{NORMAL_SPEED, SPEEDS, position_per_mille};
 use replab_ui::view::{Medium, Past};
 use replab_ui::{ColourMode, Panel, Shade, View};

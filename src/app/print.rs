@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
-use replab_model::basics::text::escape_keeping_newlines;
-use replab_model::lab::journal::{Actor, JournalEntry};
 use replab_model::lock_ignoring_poison;
+use replab_model::vocabulary::journal::{Actor, JournalEntry};
+use replab_model::vocabulary::text::escape_keeping_newlines;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;

@@ -7,8 +7,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use replab_model::Shared;
-use replab_model::basics::text::{count_with_noun, escape_control_chars};
 use replab_model::lessons::script::{Script, StepKind};
+use replab_model::vocabulary::text::{count_with_noun, escape_control_chars};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::course::{Course, CourseLesson};
 use serde::{Deserialize, Serialize};

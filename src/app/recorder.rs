@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
-use replab_model::lab::messages::{LabConfig, Msg};
+use replab_model::cluster::messages::{LabConfig, Msg};
 use replab_model::{Lab, Stamp};
 use replab_recording::{ChainLink, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header};
 use replab_scenario::regular_file;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use audience::Audience;
 use broadcast::Broadcast;
 use pair::PairReporter;
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
 use replab_model::lessons::script::Script;
 use replab_model::{Lab, escape_control_chars, lock_ignoring_poison};
 use replab_pg::secret::Secret;

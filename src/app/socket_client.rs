@@ -6,7 +6,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail};
 use replab_model::escape_control_chars;
 use replab_runtime::{ShellInput, ShellOutput};
-use replab_ui::notes::Notes;
+use replab_ui::class::notes::Notes;
 use rustix::process::{Pid, test_kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
 use tokio::net::UnixStream;

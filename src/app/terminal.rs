@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
-use replab_model::commands::CommandOrigin;
-use replab_model::lab::journal::Tone;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::messages::Msg;
+use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
-use replab_ui::bindings::TABLE;
-use replab_ui::keys::{self, Intent, KeyInput, QuitMode, Seek};
+use replab_ui::input::bindings::TABLE;
+use replab_ui::input::keys::{self, Intent, KeyInput, QuitMode, Seek};
 use replab_ui::next_lesson::NextLesson;
 use replab_ui::start_menu::{MenuTarget, StartIntent, StartMenu};
 use replab_ui::windows::command::CommandWindow;

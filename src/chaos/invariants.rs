@@ -7,7 +7,7 @@
 //! - No node has a row that no client tried to write.
 //! - All nodes have the same rows: "streaming" alone proves nothing.
 
-use replab_model::work::verdict::Verdict;
+use replab_model::cluster::work::verdict::Verdict;
 use replab_model::{Model, Stamp};
 
 /// The violations found by the verification requested at `since`; empty if there are none.
@@ -64,7 +64,7 @@ pub fn violations(model: Model, since: Stamp) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use replab_model::Lab;
-    use replab_model::work::verdict::{NodeTally, Verification};
+    use replab_model::cluster::work::verdict::{NodeTally, Verification};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //! it is due.
 
 use replab_model::NodeName;
-use replab_model::basics::rng::SeededRng;
+use replab_model::vocabulary::rng::SeededRng;
 
 use super::{ChaosAction, NodeRoles, parse_generated_command};
 

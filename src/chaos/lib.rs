@@ -14,11 +14,11 @@ pub mod scenario;
 mod steps;
 
 use kinds::ChaosFaultKind;
-use replab_model::basics::rng::SeededRng;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::commands::Command;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::vocabulary::rng::SeededRng;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Model, NodeName};
 
 /// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as
@@ -224,7 +224,7 @@ mod tests {
             let rule = round.rule;
             prop_assert!(rule.names().iter().all(|n| roles.standbys.iter().any(|s| s.as_str() == n)), "{}", rule);
             prop_assert!(rule.required_confirmations() as usize <= rule.names().len());
-            prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(replab_model::commands::RuleCommand::Sync(rule).into()));
+            prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(replab_model::cluster::command::RuleCommand::Sync(rule).into()));
         }
 
         /// Faults follow roles, not names: after an election the same faults hit the node that now has the role.

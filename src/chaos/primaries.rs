@@ -3,12 +3,12 @@
 //! copies different: the lab must find those rows and make both servers converge. Which writes conflict depends on the
 //! cluster.
 
-use replab_model::basics::rng::SeededRng;
-use replab_model::commands::{Command, Rate};
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::primaries::row_changes::WriteMix;
-use replab_model::primaries::shared_rows::ConflictPolicy;
+use replab_model::cluster::command::{Command, Rate};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::cluster::primaries::shared_rows::ConflictPolicy;
+use replab_model::vocabulary::rng::SeededRng;
 use replab_scenario::draft::{Draft, DraftStep};
 
 use crate::steps::{command_step, may_fail_step, must_succeed_step};

@@ -1,9 +1,9 @@
 //! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
 
-use replab_model::basics::terms::Stream;
-use replab_model::commands::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
-use replab_model::nodes::sample::Role;
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::command::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
+use replab_model::cluster::nodes::sample::Role;
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::vocabulary::terms::Stream;
 use replab_model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
 
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.

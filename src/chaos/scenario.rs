@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::commands::Command;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::{NodePlan, Topology};
+use replab_model::cluster::command::Command;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::{NodePlan, Topology};
 use replab_scenario::draft::{Draft, DraftStep};
 
 use crate::NodeRoles;

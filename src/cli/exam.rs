@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use replab_model::work::exam::{TRIALS, Trial};
+use replab_model::cluster::work::exam::{TRIALS, Trial};
 
 use super::values::{parse_duration, parse_report_path};
 

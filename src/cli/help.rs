@@ -3,7 +3,7 @@
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
-use replab_model::commands::all_command_specs;
+use replab_model::cluster::command::all_command_specs;
 
 use crate::cli::Cli;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use replab_homework::{AttemptRule, is_placeholder_name};
-use replab_model::basics::text::is_terminal_control_char;
+use replab_model::vocabulary::text::is_terminal_control_char;
 
 use super::values::parse_writable_path;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use replab_chaos::kinds::{ChaosFaultKind, KINDS};
 use replab_model::Stamp;
-use replab_model::basics::text::is_setting_name;
-use replab_model::patroni::PatroniPlan;
+use replab_model::cluster::patroni::PatroniPlan;
+use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
 
 pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {

@@ -5,12 +5,12 @@ pub mod store;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use replab_model::archive::ArchiveMode;
-use replab_model::archive::archiver::CommandKind;
-use replab_model::archive::segment::Segment;
-use replab_model::commands::ArchiveAction;
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::Sample;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::archive::archiver::CommandKind;
+use replab_model::cluster::archive::segment::Segment;
+use replab_model::cluster::command::ArchiveAction;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::Sample;
 use replab_model::{ExactStep, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{self, Setting};
 use replab_pg::control::Control;

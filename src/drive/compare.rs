@@ -13,8 +13,8 @@ mod wal;
 use std::time::Duration;
 
 use load::{BenchClient, BenchStatement};
-use replab_model::lab::messages::{Milestone, OpOutput};
-use replab_model::work::comparison::{
+use replab_model::cluster::messages::{Milestone, OpOutput};
+use replab_model::cluster::work::comparison::{
     BenchTarget, ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable,
 };
 use replab_model::{NodeName, lock_ignoring_poison};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use futures_util::future::join_all;
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::{NodeObservation, Observation, Sample};
-use replab_model::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
+use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
@@ -18,8 +18,7 @@ use replab_pg::console::Privileges;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::secret::{Passwords, Secret, TemplateKey};
 use replab_pg::versions::major_of;
-use replab_runtime::AnyRuntime;
-use replab_runtime::{NodePath, RuntimeError};
+use replab_runtime::{AnyRuntime, NodePath, RuntimeError};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::{GoalQuery, QueryRun};
 use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::sql;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use replab_model::NodeName;
-use replab_model::lab::messages::{HandoverResult, Milestone, OpOutput};
-use replab_model::nodes::sample::Sample;
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::messages::{HandoverResult, Milestone, OpOutput};
+use replab_model::cluster::nodes::sample::Sample;
+use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_pg::conf::Upstream;
 use replab_pg::control::Control;
 use replab_pg::programs;

@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join, try_join_all};
-use replab_model::lab::messages::{Msg, OpOutput, Platform};
-use replab_model::network::regions::Regions;
-use replab_model::nodes::limits::ORIGINS;
-use replab_model::nodes::topology::Topology;
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::messages::{Msg, OpOutput, Platform};
+use replab_model::cluster::network::regions::Regions;
+use replab_model::cluster::nodes::limits::ORIGINS;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::conf::{self, Setting};
 use replab_pg::sql::application;

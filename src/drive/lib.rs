@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::OpId;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Msg, OpOutcome, OpOutput};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput};
 use tokio::time::sleep;
 
 mod archive;

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replab_model::lab::messages::OpOutput;
+use replab_model::cluster::messages::OpOutput;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::control::Control;
-use replab_pg::programs;
 use replab_pg::secret::Secret;
-use replab_pg::{archive, conf, sql};
+use replab_pg::{archive, conf, programs, sql};
 use replab_runtime::DataOrigin;
 
 use crate::subscriptions::failover;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use replab_model::basics::terms::Stream;
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::Sample;
-use replab_model::{NodeName, commands};
+use replab_model::NodeName;
+use replab_model::cluster::command::PowerAction;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::Sample;
+use replab_model::vocabulary::terms::Stream;
 use replab_pg::conf::{self, Setting};
 use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::control::Control;
@@ -34,29 +35,29 @@ const NEXT_ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Kills, stops, starts, freezes or thaws all processes of a node.
-pub async fn apply_power_action(op: &Operation, power: commands::PowerAction, node: &NodeName) -> ActionResult {
+pub async fn apply_power_action(op: &Operation, power: PowerAction, node: &NodeName) -> ActionResult {
     let lab = &op.lab;
-    if matches!(power, commands::PowerAction::Kill | commands::PowerAction::Freeze) {
+    if matches!(power, PowerAction::Kill | PowerAction::Freeze) {
         take_final_sample(lab, node).await;
     }
 
     match power {
-        commands::PowerAction::Kill => {
+        PowerAction::Kill => {
             op.steps
                 .record_container_command(node, "kill", "kill -9 of the postmaster and all its children");
             lab.runtime.kill(node).await?;
             link::on_node_stopped(lab, node);
         }
-        commands::PowerAction::Stop => stop(op, node).await?,
-        commands::PowerAction::Start => start(op, node).await?,
-        commands::PowerAction::Restart => {
+        PowerAction::Stop => stop(op, node).await?,
+        PowerAction::Start => start(op, node).await?,
+        PowerAction::Restart => {
             stop(op, node).await?;
             start(op, node).await?;
             if is_left_without_stream(lab, node).await {
                 return Ok(OpOutput::NotStreaming);
             }
         }
-        commands::PowerAction::Freeze => {
+        PowerAction::Freeze => {
             op.steps.record_container_command(
                 node,
                 "kill --signal TSTP",
@@ -64,7 +65,7 @@ pub async fn apply_power_action(op: &Operation, power: commands::PowerAction, no
             );
             lab.runtime.freeze(node).await?;
         }
-        commands::PowerAction::Thaw => {
+        PowerAction::Thaw => {
             op.steps.record_container_command(
                 node,
                 "kill --signal CONT",

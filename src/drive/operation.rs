@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use replab_model::lab::messages::{Milestone, Msg};
+use replab_model::cluster::messages::{Milestone, Msg};
 use replab_model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob, NodePath};

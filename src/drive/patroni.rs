@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::Observation;
-use replab_model::patroni::Service;
-use replab_model::patroni::observations::PatroniObservation;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::Observation;
+use replab_model::cluster::patroni::Service;
+use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::patroni::{CONFIG_FILE, ETCD_USER};
 use replab_runtime::NodePath;

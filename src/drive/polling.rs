@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::nodes::sample::Sample;
+use replab_model::cluster::nodes::sample::Sample;
 use replab_pg::control::Control;
 use tokio::time::{Instant, sleep};
 

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use replab_model::basics::text::format_bytes;
-use replab_model::commands::ArchiveAction;
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::{NodeObservation, Role};
-use replab_model::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
-use replab_model::restore::target::Target;
-use replab_model::restore::{BackupContents, BackupName, CommitRecord, CopyReading, RestoreOutput};
+use replab_model::cluster::command::ArchiveAction;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::{NodeObservation, Role};
+use replab_model::cluster::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
+use replab_model::cluster::restore::target::Target;
+use replab_model::cluster::restore::{BackupContents, BackupName, CommitRecord, CopyReading, RestoreOutput};
+use replab_model::vocabulary::text::format_bytes;
 use replab_model::{ExactStep, Lsn, NodeName};
 use replab_pg::control::Control;
 use replab_pg::sql::restore as sql;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::lab::messages::OpOutput;
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::sql;
 

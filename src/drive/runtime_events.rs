@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::patroni::observations::PatroniObservation;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_runtime::RuntimeEvent;
 use tokio::time::timeout;
 

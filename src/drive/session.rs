@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, JoinAll, Map, join_all};
 use replab_model::NodeName;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 use replab_pg::console::{Console, QueryLimits};
 use replab_pg::control::{Control, ServerError};
 use replab_pg::sql::rows::TextRows;

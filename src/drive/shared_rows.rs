@@ -12,10 +12,10 @@ use std::time::Duration;
 use futures_util::future::{join, try_join};
 use markers::{DRAIN_TIMEOUT, DiffRounds};
 use replab_model::NodeName;
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
-use replab_model::primaries::row_changes::ContentionResult;
-use replab_model::primaries::shared_rows::{
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
+use replab_model::cluster::primaries::row_changes::ContentionResult;
+use replab_model::cluster::primaries::shared_rows::{
     ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, ReplicationPair, RowDifference, SharedRow,
 };
 use replab_pg::control::Control;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::basics::text::escape_each_line;
-use replab_model::commands::ShellCommand;
-use replab_model::lab::messages::OpOutput;
+use replab_model::cluster::command::ShellCommand;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::vocabulary::text::escape_each_line;
 use replab_model::{ExactStep, NodeName};
 use replab_pg::conf;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use replab_model::causes::known_errors::KnownError;
-use replab_model::causes::logged_errors::{Activity, LoggedError, LoggedErrors};
-use replab_model::nodes::sample::LogLine;
+use replab_model::cluster::log::known_errors::KnownError;
+use replab_model::cluster::log::logged_errors::{Activity, LoggedError, LoggedErrors};
+use replab_model::cluster::nodes::sample::LogLine;
 use replab_model::{NodeName, Stamp, lock_ignoring_poison};
 use tokio::time::Instant;
 

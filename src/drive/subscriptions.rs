@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::future::try_join_all;
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::topology::{GroupName, Subscription, Topology};
-use replab_model::primaries::shared_rows::{ConflictPolicy, ITEMS};
-use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::topology::{GroupName, Subscription, Topology};
+use replab_model::cluster::primaries::shared_rows::{ConflictPolicy, ITEMS};
+use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
 use replab_model::{Lsn, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{self, Setting};
 use replab_pg::sql::{self, shared_rows, waits};

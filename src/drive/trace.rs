@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::lab::messages::{Milestone, Msg, OpOutput};
-use replab_model::network::links::LinkEnd;
-use replab_model::work::trace::{
+use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
+use replab_model::cluster::network::links::LinkEnd;
+use replab_model::cluster::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
 use replab_pg::sql;

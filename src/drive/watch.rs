@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::watch::{RowSet, WatchAnswer};
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer};
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::NodeName;
-use replab_model::basics::text::joined;
+use replab_model::vocabulary::text::joined;
 
 use crate::activities::{Activity, Awaited, Regularity};
 use crate::{Problem, TrialMetrics};

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use replab_model::basics::text::{clip_chars, count_with_noun, joined};
+use replab_model::vocabulary::text::{clip_chars, count_with_noun, joined};
 use replab_report::learner::QuestionReport;
 use serde::Serialize;
 use unicode_normalization::UnicodeNormalization as _;

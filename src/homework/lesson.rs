@@ -7,8 +7,8 @@
 use std::cmp::Reverse;
 
 use replab_model::Stamp;
-use replab_model::basics::text::clip_chars;
 use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::vocabulary::text::clip_chars;
 use replab_report::learner::LearnerReport;
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 

@@ -2,9 +2,9 @@
 
 use std::iter::once;
 
-use replab_model::basics::text::{count_with_noun, escape_control_chars, joined};
-use replab_model::lab::journal::Tone;
 use replab_model::lessons::script::Solver;
+use replab_model::vocabulary::journal::Tone;
+use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined};
 use replab_report::html;
 use replab_report::learner::format_time;
 use replab_report::markup::Markup;

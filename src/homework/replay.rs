@@ -1,9 +1,9 @@
 //! Replays a hand-in's messages. The effects that `update` asks for are dropped.
 
-use replab_model::basics::text::clip_chars;
-use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{HandIn, Script};
-use replab_model::nodes::topology::Topology;
+use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars, update};
 use replab_recording::bounded::{self, ReadError};
 use replab_recording::{Header, RecordingError};

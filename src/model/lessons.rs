@@ -3,3 +3,4 @@
 pub mod condition;
 pub(crate) mod playing;
 pub mod script;
+mod views;

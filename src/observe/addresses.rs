@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use replab_model::nodes::sample::Sample;
+use replab_model::cluster::nodes::sample::Sample;
 use replab_model::{NodeName, lock_ignoring_poison};
 
 /// The port of a connection string that names none (manual, "Parameter Key Words").

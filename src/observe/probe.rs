@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::failover::detector::Probe;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::failover::detector::Probe;
+use replab_model::cluster::messages::Msg;
 use replab_pg::Secret;
 use replab_pg::probe::{ProbeConnection, ProbeError};
 use tokio::sync::mpsc;

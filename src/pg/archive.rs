@@ -1,10 +1,10 @@
 //! The lab's `archive_command` and `restore_command`, and its other shell commands for the store (manual, "Setting Up
 //! WAL Archiving"). `store` is the store's path as the servers see it.
 
-use replab_model::archive::ArchiveMode;
-use replab_model::archive::archiver::CommandKind;
-use replab_model::archive::segment::Segment;
-use replab_model::basics::text::shell_quote;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::archive::archiver::CommandKind;
+use replab_model::cluster::archive::segment::Segment;
+use replab_model::vocabulary::text::shell_quote;
 
 use crate::conf::{InvalidSetting, Setting};
 use crate::files::ARCHIVE_DIR;

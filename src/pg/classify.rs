@@ -7,8 +7,8 @@
 //! arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at
 //! all.
 
+use replab_model::cluster::work::ledger::Ack;
 use replab_model::escape_control_chars;
-use replab_model::work::ledger::Ack;
 
 use crate::control::ServerError;
 

@@ -1,7 +1,7 @@
 //! The configuration files of a lab's servers. Pure: text in, text out.
 
 use replab_model::NodeName;
-use replab_model::basics::text::quote_conf_value;
+use replab_model::vocabulary::text::quote_conf_value;
 
 use crate::files::{NodeFile, NodePath, SHELL_PASSFILE, TemplateSpec};
 use crate::quote::{conninfo_value, is_setting_name, passfile_field};
@@ -584,7 +584,7 @@ mod tests {
         );
 
         // The last one is PostgreSQL's default.
-        for (name, value) in &replab_model::nodes::limits::INITIAL_LIMITS[..3] {
+        for (name, value) in &replab_model::cluster::nodes::limits::INITIAL_LIMITS[..3] {
             assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
         }
     }

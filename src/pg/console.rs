@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
+use replab_model::cluster::nodes::sql_result::SessionState;
 use replab_model::escape_control_chars;
-use replab_model::nodes::sql_result::SessionState;
 
 use super::classify::{Frame, parse_error_fields};
 use super::control::{Control, ControlError, ServerError};

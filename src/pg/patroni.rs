@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use replab_model::NodeName;
-use replab_model::basics::text::joined;
-use replab_model::patroni::SCOPE;
+use replab_model::cluster::patroni::SCOPE;
+use replab_model::vocabulary::text::joined;
 
 use crate::conf::{self, Setting};
 use crate::files::{NodeFile, NodePath};

@@ -4,8 +4,8 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use replab_model::failover::detector::Probe;
-use replab_model::nodes::sample::Role;
+use replab_model::cluster::failover::detector::Probe;
+use replab_model::cluster::nodes::sample::Role;
 use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Statement;
 use tokio_postgres::error::SqlState;

@@ -2,7 +2,7 @@
 
 pub use postgres_protocol::escape::escape_identifier as ident;
 use postgres_protocol::escape::escape_literal;
-pub use replab_model::basics::text::is_setting_name;
+pub use replab_model::vocabulary::text::is_setting_name;
 
 /// An SQL string literal that doesn't depend on `standard_conforming_strings`.
 pub fn literal(text: &str) -> String {
@@ -30,7 +30,7 @@ mod tests {
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal(r"a\'b"), r"E'a\\''b'");
         assert_eq!(
-            replab_model::basics::text::quote_conf_value(r"it's a\b"),
+            replab_model::vocabulary::text::quote_conf_value(r"it's a\b"),
             r"'it''s a\\b'"
         );
         assert_eq!(conninfo_value(r"it's a\b"), r"'it\'s a\\b'");

@@ -128,7 +128,7 @@ SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, p
 SET client_min_messages = warning; SET datestyle = iso; \
 SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL";
 
-/// Everything for a [`Sample`](replab_model::nodes::sample::Sample) in one row, whatever the role. Functions that fail
+/// Everything for a [`Sample`](replab_model::cluster::nodes::sample::Sample) in one row, whatever the role. Functions that fail
 /// in the wrong role are in a CASE arm (manual, "System Administration Functions": `pg_current_wal_lsn` fails during
 /// recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views `pg_stat_replication`,
 /// `pg_stat_wal_receiver` and `pg_replication_slots` are called directly, because the views join `pg_authid` and

@@ -11,8 +11,8 @@ use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
+use replab_model::cluster::primaries::row_changes::WriteMix;
 use replab_model::escape_control_chars;
-use replab_model::primaries::row_changes::WriteMix;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -1,10 +1,10 @@
 //! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them,
 //! and the verdict.
 
+use replab_model::cluster::command::{Command, CommandOrigin};
+use replab_model::cluster::messages::{LabConfig, Msg, Playback};
+use replab_model::cluster::work::verdict::Verdict;
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::{Command, CommandOrigin};
-use replab_model::lab::messages::{LabConfig, Msg, Playback};
-use replab_model::work::verdict::Verdict;
 use replab_model::{Lab, LabStage, OpId, Stamp, update};
 use replab_scenario::draft::{Draft, DraftStep};
 
@@ -196,8 +196,8 @@ fn verdict_expectation(verdict: &Verdict) -> String {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::lab::messages::{OpOutcome, OpOutput};
-    use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+    use replab_model::cluster::messages::{OpOutcome, OpOutput};
+    use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 
     use super::*;
     use crate::tests::{brought_up_message, lab_config};
@@ -258,7 +258,7 @@ mod tests {
             (
                 2_600,
                 Msg::Command(
-                    replab_model::commands::WorkloadCommand::Pause.into(),
+                    replab_model::cluster::command::WorkloadCommand::Pause.into(),
                     CommandOrigin::Lab,
                 ),
             ),

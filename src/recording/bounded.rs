@@ -1,7 +1,7 @@
 //! Reads a recording from a stranger once, from start to end, with bounded memory and time.
 
 use replab_model::Stamp;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 
 use crate::{ChainLink, Header, RecordingError, decompress_at_most, lines, read_header};
 

@@ -11,7 +11,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use replab_model::Stamp;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

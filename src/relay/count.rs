@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use replab_model::network::links::DirectionTraffic;
+use replab_model::cluster::network::links::DirectionTraffic;
 use serde::{Deserialize, Serialize};
 
 use crate::lock_ignoring_poison;

@@ -369,7 +369,7 @@ mod tests {
     use std::io::Write as _;
 
     use replab_exam::evidence::Takeover;
-    use replab_model::work::exam::Trial;
+    use replab_model::cluster::work::exam::Trial;
 
     use super::*;
 

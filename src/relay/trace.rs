@@ -9,7 +9,7 @@ use std::sync::{LazyLock, Mutex};
 use std::time::SystemTime;
 
 use replab_model::Lsn;
-use replab_model::work::trace::TraceMessage;
+use replab_model::cluster::work::trace::TraceMessage;
 use replab_pg::framing::Framer;
 use replab_pg::wal_stream::{CommitFinder, MESSAGE_HEAD_BYTES, reported_positions, wal_start};
 use serde::{Deserialize, Serialize};

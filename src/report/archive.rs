@@ -1,10 +1,10 @@
 //! The WAL archive, base backups and restores in a report: their JSON fields and their sections.
 
-use replab_model::archive::restorable::Restorable;
-use replab_model::archive::segment::Segment;
-use replab_model::basics::text::{count_with_noun, format_bytes};
-use replab_model::lab::journal::Tone;
-use replab_model::restore::{Backup, Restore, RestoredWrites};
+use replab_model::cluster::archive::restorable::Restorable;
+use replab_model::cluster::archive::segment::Segment;
+use replab_model::cluster::restore::{Backup, Restore, RestoredWrites};
+use replab_model::vocabulary::journal::Tone;
+use replab_model::vocabulary::text::{count_with_noun, format_bytes};
 use replab_model::{Model, Stamp};
 use serde::{Deserialize, Serialize};
 

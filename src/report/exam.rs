@@ -1,8 +1,8 @@
 //! Renders an exam result in each report format.
 
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::lab::journal::Tone;
-use replab_model::work::exam::Grade;
+use replab_model::cluster::work::exam::Grade;
+use replab_model::vocabulary::journal::Tone;
 
 use super::junit::{self, JunitCase, TestStatus};
 use super::sections::{ReportDocument, ReportRow, section};

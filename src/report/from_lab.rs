@@ -1,11 +1,11 @@
 //! Builds the report from the model: one for each group, and their sums if the lab has several.
 
-use replab_model::failover::handover::{Handover, HandoverKind, Timeline};
-use replab_model::failover::lineage::Rejoined;
-use replab_model::lab::fault_log::FaultSpan;
+use replab_model::cluster::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_model::cluster::failover::lineage::Rejoined;
+use replab_model::cluster::fault_log::FaultSpan;
+use replab_model::cluster::work::ledger::{self, LedgerCounts, WriteIds};
+use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide};
 use replab_model::lessons::script::Script;
-use replab_model::work::ledger::{self, LedgerCounts, WriteIds};
-use replab_model::work::verdict::{NodeTally, SplitBrainSide};
 use replab_model::{Lab, Model, NodeName, Stamp};
 
 use crate::archive::{ArchiveReport, backup_report, restore_report};

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::basics::text::format_bytes;
-use replab_model::lab::journal::Tone;
-use replab_model::work::history::ChartPoint;
+use replab_model::cluster::work::history::ChartPoint;
+use replab_model::vocabulary::journal::Tone;
+use replab_model::vocabulary::text::format_bytes;
 use replab_model::{Lab, Model, NodeName};
 
-use crate::Report;
 use crate::chart::{Chart, Scale, Series};
 use crate::markup::Markup;
 use crate::sections::{self, ReportDocument, ReportRow, ReportSection};
-use crate::timeline;
+use crate::{Report, timeline};
 
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fbfaf6; --text: #1d2530; --dim: #66707d; --line: #d5dae1; --good: #00755a; --warn: #965600;

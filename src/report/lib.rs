@@ -17,9 +17,9 @@ pub mod sections;
 mod timeline;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
-use replab_model::failover::handover::PhaseTimes;
-use replab_model::work::comparison::ComparisonTable;
-use replab_model::work::ledger::WriteIds;
+use replab_model::cluster::failover::handover::PhaseTimes;
+use replab_model::cluster::work::comparison::ComparisonTable;
+use replab_model::cluster::work::ledger::WriteIds;
 use serde::{Deserialize, Serialize};
 
 /// The version of the JSON report. It is incremented if a field is removed or changes its meaning, which should not

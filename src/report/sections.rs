@@ -2,18 +2,19 @@
 
 use std::iter::{once, repeat_n};
 
-use replab_model::lab::journal::{JournalEntry, Tone};
+use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonTable};
+use replab_model::cluster::work::ledger;
+use replab_model::cluster::work::readers::ReadStats;
+use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::work::comparison::{ComparisonCase, ComparisonTable};
-use replab_model::work::ledger;
-use replab_model::work::readers::ReadStats;
-use replab_model::work::verdict::{Verdict, Verification};
+use replab_model::vocabulary::journal::{JournalEntry, Tone};
 use replab_model::{Lab, LogEntry, Model, NodeName, Stamp};
 
-use crate::archive;
 use crate::chaos::{ChaosReport, RoundReport};
 use crate::learner::LearnerReport;
-use crate::{FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport};
+use crate::{
+    FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport, archive,
+};
 
 const LOG_LINES: usize = 20;
 

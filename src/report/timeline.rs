@@ -1,9 +1,9 @@
 //! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
 
 use replab_model::Model;
-use replab_model::incident::archive::{self, ArchiveLanes};
-use replab_model::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
-use replab_model::incident::lanes::{LaneState, SpanDetail};
+use replab_model::diagnosis::incident::archive::{self, ArchiveLanes};
+use replab_model::diagnosis::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
+use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
 
 use crate::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
 use crate::markup::Markup;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::basics::text::{escape_each_line, shell_quote};
+use replab_model::vocabulary::text::{escape_each_line, shell_quote};
 use replab_pg::conf::PASSFILE;
 use tokio::time::timeout;
 

@@ -7,8 +7,8 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 
 use replab_model::NodeName;
-use replab_model::nodes::sample::{LogLine, NodeState};
-use replab_model::patroni::{Service, ServiceState};
+use replab_model::cluster::nodes::sample::{LogLine, NodeState};
+use replab_model::cluster::patroni::{Service, ServiceState};
 use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 

@@ -16,7 +16,7 @@ use node::ProcessNode;
 use os_user::OsUser;
 pub use programs::{Programs, how_to_install, libraries_of_unpacked, library_path_env, program_environment};
 use replab_model::NodeName;
-use replab_model::basics::text::escape_keeping_newlines;
+use replab_model::vocabulary::text::escape_keeping_newlines;
 pub use services::Services;
 use tokio::sync::mpsc;
 

@@ -2,7 +2,7 @@
 //! up its environment.
 
 use replab_model::NodeName;
-use replab_model::basics::text::shell_quote;
+use replab_model::vocabulary::text::shell_quote;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

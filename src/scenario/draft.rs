@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use replab_model::NodeName;
-use replab_model::commands::{Command, Rate};
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
+use replab_model::cluster::command::{Command, Rate};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::{Distance, NodePlan, Subscription, Topology};
 
 use crate::{Severity, check, settings};
 

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::commands::{Rate, SettingContext};
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::command::{Rate, SettingContext};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{Script, Step};
-use replab_model::nodes::topology::Topology;
 
 use crate::edition::{self, Edition};
 use crate::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};

@@ -9,10 +9,10 @@ use std::ops::Range;
 
 use dry_run::DryRun;
 use replab_model::NodeName;
-use replab_model::commands::{Command, Sql, closest_spelling};
+use replab_model::cluster::command::{Command, Sql, closest_spelling};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
 use replab_model::lessons::script::{Feedback, HighlightTarget, Step, StepKind};
-use replab_model::nodes::topology::Topology;
 
 use crate::spanned::{NodeRef, SpannedStep};
 use crate::steps;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
-use replab_model::commands::closest_spelling;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::command::closest_spelling;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::Script;
-use replab_model::nodes::topology::Topology;
 
 mod characters;
 mod cluster;

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use replab_model::basics::units::{self, SIZES, TIMES};
-use replab_model::commands::{SettingContext, closest_spelling};
+use replab_model::cluster::command::{SettingContext, closest_spelling};
+use replab_model::vocabulary::units::{self, SIZES, TIMES};
 
 use crate::diagnostic::Severity;
 

@@ -1,6 +1,6 @@
 //! Steps with their positions in the file, for diagnostics.
 
-use replab_model::commands::closest_spelling;
+use replab_model::cluster::command::closest_spelling;
 use replab_model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
 
 use crate::table::Span;

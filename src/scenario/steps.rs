@@ -3,8 +3,8 @@
 use std::str::FromStr;
 
 use replab_model::NodeName;
-use replab_model::commands::{Command, SettingContext, ShellLine, Sql};
-use replab_model::lessons::condition::SESSION_NAME_RULE;
+use replab_model::cluster::command::{Command, SettingContext, ShellLine, Sql};
+use replab_model::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
 use replab_model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use toml::de::DeValue;
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use replab_model::basics::text::is_terminal_control_char;
-use replab_model::commands::closest_spelling;
+use replab_model::cluster::command::closest_spelling;
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::text::is_terminal_control_char;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::basics::text::{count_with_noun, escape_control_chars, singular_or_plural};
 use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
+use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, singular_or_plural};
 use replab_scenario::markdown::plain_text;
 use serde::{Deserialize, Serialize};
 
-use crate::prose;
+use crate::text::prose;
+
+pub mod notes;
 
 /// The columns of a choice in the one-line result of a vote.
 const CHOICE_WIDTH: usize = 30;

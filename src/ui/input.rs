@@ -1,16 +1,22 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
-use replab_model::lab::journal::Tone;
+use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, Model};
 
-use crate::bindings::binding::{KeyBinding, KeyHandler};
-use crate::bindings::next_steps::next_steps;
-use crate::bindings::{actions, binding_for};
-use crate::keys::{Intent, Key, KeyInput, QuitMode};
-use crate::pane::Pane;
+use crate::input::bindings::binding::{KeyBinding, KeyHandler};
+use crate::input::bindings::next_steps::next_steps;
+use crate::input::bindings::{actions, binding_for};
+use crate::input::keys::{Intent, Key, KeyInput, QuitMode};
+use crate::panels::{journal, topology};
+use crate::past;
+use crate::screen::layout;
 use crate::view::{Panel, View, WindowOutcome};
+use crate::widgets::pane::Pane;
 use crate::windows::confirm::{ConfirmWindow, Confirmation};
-use crate::{journal, layout, past, topology};
+
+pub mod bindings;
+pub mod keys;
+pub(crate) mod stray_typing;
 
 impl View {
     /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate;

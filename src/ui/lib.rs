@@ -1,68 +1,37 @@
 //! The screen: draws a model and a view into a buffer, and says what a key means there. Pure: reads no clock, does no
-//! I/O. `render` draws a lab, `start_menu::render` the start screen. `layout` positions the panels, and each has its
-//! own file.
+//! I/O. `render` draws a lab, `start_menu::render` the start screen. `screen` positions the `panels`, which are made of
+//! `widgets` and `text`. `input` has the keys, and `view` the state that they change.
 
-use layout::MIN_SIZE;
-use pane::Pane;
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
 use replab_model::{Lab, LabStage, Model};
 
-pub mod animation;
-pub mod bindings;
+use crate::panels::{
+    commits, comparison, graphs, journal, lesson, outlook, patroni, reads, replication, rule_text, shell, slots,
+    timeline, topology, trace, watch, writes,
+};
+use crate::screen::layout::{self, MIN_SIZE};
+use crate::screen::{header, highlight, hints, plain, startup};
+use crate::text::{large_text, prose};
+use crate::widgets::pane::Pane;
+
 pub mod class;
-mod command_lines;
-mod commits;
-mod comparison;
-mod detection;
-pub mod glossary;
-mod graphs;
-mod header;
-mod highlight;
-mod hints;
-mod input;
-mod journal;
-pub mod keys;
-mod large_text;
-mod layout;
-pub mod lesson;
-mod markdown;
-mod metrics;
+pub mod export;
+pub mod input;
 pub mod next_lesson;
-mod node_badge;
-pub mod notes;
-mod outlook;
-mod pane;
+pub mod panels;
 pub mod past;
-mod patroni;
-mod plain;
-mod plot;
-pub mod prose;
-mod reads;
-mod replication;
-mod rows;
-mod rule_text;
-pub mod shell;
-mod shop;
-mod slots;
+mod screen;
 pub mod start_menu;
-mod startup;
-mod stray_typing;
-mod subscriptions;
-mod svg;
+pub mod text;
 pub mod theme;
-mod timeline;
-mod topology;
-mod trace;
 pub mod view;
-mod watch;
 mod widgets;
 pub mod windows;
-mod writes;
 
-pub use svg::{animated_svg, render_svg};
+pub use export::svg::{animated_svg, render_svg};
 pub use theme::{ColourMode, Glyphs, Shade, Theme};
 pub use view::{Panel, View};
 

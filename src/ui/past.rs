@@ -7,12 +7,13 @@ use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 use replab_model::Stamp;
 
-use crate::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
-use crate::keys::Key::{self, Char as C};
-use crate::keys::Seek;
+use crate::input::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
+use crate::input::keys::Key::{self, Char as C};
+use crate::input::keys::Seek;
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::Past;
-use crate::{prose, widgets};
+use crate::widgets;
 
 /// Speeds, as multiples of the recorded one.
 pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];

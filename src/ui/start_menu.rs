@@ -7,10 +7,10 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Lab;
-use replab_model::lab::journal::Tone;
+use replab_model::vocabulary::journal::Tone;
 
-use crate::keys::{Key, KeyInput};
-use crate::prose;
+use crate::input::keys::{Key, KeyInput};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::{self, Cell};
@@ -174,7 +174,7 @@ impl StartMenu {
 }
 
 pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
-    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
+    crate::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
         draw(buf, menu, &view.theme);
         if let Some(window) = view.windows.last() {
             window.draw(buf, Lab::default().first_group(), view);

@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ratatui::buffer::Buffer;
-use replab_model::incident::IncidentLog;
-use replab_model::lab::journal::Tone;
+use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
+use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
-use crate::bindings::actions::why_next_step_is_blocked;
 use crate::class::{ClassStatus, Schedule};
-use crate::keys::{Intent, Key};
+use crate::input::bindings::actions::why_next_step_is_blocked;
+use crate::input::keys::{Intent, Key};
+use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
-use crate::shell::ShellPane;
-use crate::stray_typing::PressedLetter;
+use crate::panels::shell::ShellPane;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::windows::input_line::InputLine;
 use crate::windows::sql::SqlWindow;
@@ -156,8 +156,8 @@ impl Panel {
     /// The lines with which the timeline or a graph shows everything, its frame included; None for other panels.
     pub fn wanted_height(self, model: Model) -> Option<u16> {
         match self {
-            Self::Timeline => Some(super::timeline::needed_height(model)),
-            Self::Lag | Self::Latency | Self::Throughput => Some(super::graphs::NEEDED_HEIGHT),
+            Self::Timeline => Some(crate::panels::timeline::needed_height(model)),
+            Self::Lag | Self::Latency | Self::Throughput => Some(crate::panels::graphs::NEEDED_HEIGHT),
             _ => None,
         }
     }
@@ -624,7 +624,7 @@ pub struct Past {
     pub end: Stamp,
     /// Whether it plays.
     pub playing: bool,
-    /// The speed: an index into [`super::past::SPEEDS`].
+    /// The speed: an index into [`crate::past::SPEEDS`].
     pub speed: usize,
     /// Whether it is the past of a running lab; else it is a recording.
     pub live: bool,

@@ -9,11 +9,16 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
 use replab_model::Stamp;
-use replab_model::lab::journal::Tone;
+use replab_model::vocabulary::journal::Tone;
 
-use crate::keys::Key;
-use crate::prose;
+use crate::input::keys::Key;
+use crate::text::prose;
 use crate::theme::Theme;
+
+pub(crate) mod node_badge;
+pub(crate) mod pane;
+pub(crate) mod plot;
+pub(crate) mod rows;
 
 pub(super) fn spinner_frame(now: Stamp) -> &'static str {
     const FRAMES: [&str; 10] = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];

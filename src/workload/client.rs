@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
 use replab_model::WriteId;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::primaries::row_changes::WriteMix;
-use replab_model::work::ledger::Ack;
+use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::cluster::work::ledger::Ack;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_pg::{Classifier, Insert, Wire, WireError};
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
@@ -339,7 +339,7 @@ impl WriterClient {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::work::ledger::IdRange;
+    use replab_model::cluster::work::ledger::IdRange;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 

@@ -36,9 +36,9 @@ pub use messages::{build_read_plan, plan, spawn_read_metrics_forwarder, spawn_wr
 pub use pending_writes::Latency;
 pub use readers::{ReadPlan, ReaderPool};
 use replab_model::WriteId;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::primaries::row_changes::WriteMix;
-use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_pg::Secret;
 use shared::WriterState;
 use thread::ClientThread;

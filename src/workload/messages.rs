@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use replab_model::commands::Rate;
-use replab_model::lab::messages::{self, InFlight, Msg, WriterPulse};
-use replab_model::work::ledger::Ack;
-use replab_model::work::readers::{ReadPulse, ReadTargets};
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::{self, InFlight, Msg, WriterPulse};
+use replab_model::cluster::work::ledger::Ack;
+use replab_model::cluster::work::readers::{ReadPulse, ReadTargets};
 use replab_model::{NodeName, WriteId};
 use replab_observe::skipping_interval;
 use tokio::sync::mpsc;

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{WriteId, lock_ignoring_poison};
 use tokio::sync::Notify;
 

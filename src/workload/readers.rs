@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use replab_model::work::readers::{ReadPulse, ReadStats};
+use replab_model::cluster::work::readers::{ReadPulse, ReadStats};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_observe::skipping_interval;
 use replab_pg::{Secret, Wire, WireError};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use replab_model::network::links::DirectionFaults;
+use replab_model::cluster::network::links::DirectionFaults;
 use replab_recording::{RecordingIndex, shipped};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults};
 use replab_scenario::SHIPPED;

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use replab_exam::ExamReport;
-use replab_model::work::exam::Grade;
+use replab_model::cluster::work::exam::Grade;
 use rustix::process::Signal;
 
 use crate::support::env::{Backend, TestEnv};

@@ -3,12 +3,12 @@
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::lab::fault_log::FaultSpan;
-use replab_model::lab::journal::{Actor, Tone};
+use replab_model::cluster::fault_log::FaultSpan;
+use replab_model::cluster::nodes::sample::LogLine;
+use replab_model::cluster::work::history::{ChartPoint, StandbyLag};
+use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
-use replab_model::nodes::sample::LogLine;
-use replab_model::work::history::{ChartPoint, StandbyLag};
-use replab_model::work::verdict::{Verdict, Verification};
+use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::{Lab, LogEntry, Stamp};
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::exam::render_exam_report;

@@ -24,7 +24,7 @@ fn sources() -> Vec<PathBuf> {
 }
 
 /// The Rust files below a directory.
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
+pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] });
     found
@@ -51,7 +51,7 @@ fn top_module(path: &Path) -> String {
 }
 
 /// The code of a file without its tests and comments.
-fn code(path: &Path) -> String {
+pub fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap();
     let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
     code.lines()
@@ -118,7 +118,7 @@ fn only_the_setup_names_the_concrete_runtimes() {
 /// A wildcard pattern elsewhere would silently ignore a new command.
 #[test]
 fn only_the_commands_module_matches_on_commands() {
-    let modules = ["model/commands"];
+    let modules = ["model/cluster/command", "model/commands"];
     let families = [
         "Command::",
         "RuleCommand::",
@@ -159,8 +159,8 @@ fn only_the_commands_module_matches_on_commands() {
 #[test]
 fn lessons_name_panels_and_keys_that_exist() {
     use replab_model::lessons::script::StepKind;
-    use replab_ui::bindings::TABLE;
-    use replab_ui::keys::Key;
+    use replab_ui::input::bindings::TABLE;
+    use replab_ui::input::keys::Key;
     let panels: Vec<&str> = replab_ui::view::Panel::ALL
         .iter()
         .flat_map(|p| [p.title(), p.tab_label()])
@@ -251,7 +251,8 @@ fn docs_list_every_command_quantity_field_and_key() {
     use replab_scenario::fields::{ACTIONS, STEP};
     let page = "docs/scenario-format.md";
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
-    let commands = replab_model::commands::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
+    let commands =
+        replab_model::cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(page, "| `sync off", &commands.collect::<String>());
     let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
         row(
@@ -284,7 +285,7 @@ fn docs_list_every_command_quantity_field_and_key() {
 
     for (page, table) in [
         ("docs/recordings.md", replab_ui::past::seek_keys_markdown()),
-        ("docs/keys.md", replab_ui::bindings::markdown_table()),
+        ("docs/keys.md", replab_ui::input::bindings::markdown_table()),
     ] {
         for table in table.split("\n\n") {
             assert_table(page, table.lines().next().unwrap(), table);

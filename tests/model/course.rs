@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use replab_model::commands::Command;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::work::exam::{Grade, Trial};
+use replab_model::cluster::work::shop::ShopActivity;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
-use replab_model::work::exam::{Grade, Trial};
-use replab_model::work::shop::ShopActivity;
 use replab_model::{Lab, update};
 use replab_recording::messages;
 use replab_scenario::SHIPPED;
 use replab_scenario::recipes::SHIPPED_RECIPES;
-use replab_ui::keys::Key;
+use replab_ui::input::keys::Key;
 
 use crate::readable::{reads, words};
 use crate::screens::{picture, press, view};

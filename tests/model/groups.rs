@@ -1,15 +1,15 @@
 //! A lab of two independent groups, each with its own primary, rule, clients and ledger.
 
 use insta::assert_snapshot;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Effect, Msg};
-use replab_model::nodes::sample::{NodeState, Role, Sample};
-use replab_model::nodes::topology::{NodePlan, Topology};
-use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Effect, Msg};
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
+use replab_model::cluster::nodes::topology::{NodePlan, Topology};
+use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{LabStage, Model};
 use replab_report::{EXTENSIONS, Report};
 use replab_ui::View;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use crate::support::simulated::{Lab, brought_up, name, sample};
 

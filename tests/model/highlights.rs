@@ -2,11 +2,11 @@
 
 use insta::assert_snapshot;
 use replab_model::Lab;
-use replab_model::lab::journal::{Actor, Journal, Tone};
-use replab_model::lab::messages::{LabConfig, Msg, Playback, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab_model::nodes::topology::Topology;
-use replab_ui::keys::{Key, KeyInput};
+use replab_model::vocabulary::journal::{Actor, Journal, Tone};
+use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};
 
 use crate::readable::SIZES;

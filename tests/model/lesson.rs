@@ -9,11 +9,11 @@ mod sql_answers;
 mod texts;
 mod your_turn;
 
-use replab_model::commands::CommandOrigin;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Msg, Playback};
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Msg, Playback};
+use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::lessons::script::StepProgress;
-use replab_model::nodes::sql_result::{SessionState, SqlResult};
 
 use crate::support::lesson_lab::{Lab, name};
 
@@ -270,7 +270,7 @@ fn lesson_stops_when_its_action_fails() {
         reported.last().unwrap(),
         "the lesson stops here, at step 3 of 5: the remaining texts would be wrong"
     );
-    let notes = replab_ui::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
+    let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
     assert_eq!(
         (notes.step, notes.state.as_str(), &notes.next, &notes.next_note),
         (2, "stopped: it failed", &None, &None)

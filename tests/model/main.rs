@@ -16,6 +16,7 @@ mod groups;
 mod handbook;
 mod highlights;
 mod install_script;
+mod layers;
 mod lesson;
 mod markdown;
 mod masters;

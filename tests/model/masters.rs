@@ -2,19 +2,21 @@
 
 use insta::assert_snapshot;
 use replab_model::Stamp;
-use replab_model::commands::Rate;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Effect, Msg, OpOutput};
-use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab_model::network::links::LinkEnd;
-use replab_model::nodes::sample::{
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Effect, Msg, OpOutput};
+use replab_model::cluster::network::links::LinkEnd;
+use replab_model::cluster::nodes::sample::{
     LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow,
 };
-use replab_model::nodes::topology::Topology;
-use replab_model::primaries::shared_rows::{ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow};
-use replab_model::primaries::subscriptions::SubscriptionState;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::primaries::shared_rows::{
+    ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow,
+};
+use replab_model::cluster::primaries::subscriptions::SubscriptionState;
+use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use crate::screens::{picture, view};
 use crate::support::simulated::{Lab, name, sample, standby};

@@ -1,15 +1,17 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
+use replab_model::cluster::nodes::setup::Setup;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::patroni::observations::PatroniObservation;
+use replab_model::cluster::patroni::{
+    DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState,
+};
 use replab_model::commands::admit::check_admission;
-use replab_model::lab::journal::Tone;
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::{Observation, Role, Sample};
-use replab_model::nodes::setup::Setup;
-use replab_model::nodes::topology::Topology;
-use replab_model::patroni::observations::PatroniObservation;
-use replab_model::patroni::{DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState};
+use replab_model::vocabulary::journal::Tone;
 use replab_report::Report;
-use replab_ui::shell::ShellScreen;
+use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::Panel;
 
 use crate::support::screen::{picture, view};

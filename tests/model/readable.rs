@@ -3,8 +3,8 @@
 
 use insta::assert_snapshot;
 use replab_model::Lab;
+use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab_model::network::links::{LinkFaultKind, LinkSelector};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 use replab_ui::windows::verdict::VerdictWindow;

@@ -10,8 +10,8 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use insta::assert_snapshot;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::Effect;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::Effect;
 use replab_model::lessons::script::{Script, Step};
 use replab_model::{Lab, update};
 use replab_pg::versions::major_of;

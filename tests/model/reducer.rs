@@ -18,16 +18,16 @@ mod restore;
 mod slots;
 mod standby_status;
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::failover::detector::Probe;
-use replab_model::failover::election::PollAnswer;
-use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
-use replab_model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
-use replab_model::nodes::sql_result::SqlResult;
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::ledger::{Ack, IdRange};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::failover::detector::Probe;
+use replab_model::cluster::failover::election::PollAnswer;
+use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
+use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{LabStage, Lsn};
 
 use crate::support::simulated::{Lab, brought_up, name, primary_with_rule, sender, standby};
@@ -374,8 +374,9 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
             name("p"),
             NodeObservation::Log(vec![line]),
         )));
-        let text =
-            |entry: &&replab_model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
+        let text = |entry: &&replab_model::vocabulary::journal::JournalEntry| {
+            entry.text.contains("the disk of p's data is full")
+        };
         lab.model.shared.journal.entries().filter(text).count()
     };
     assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
@@ -682,5 +683,5 @@ fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str 
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {
-    replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+    replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
 }

@@ -1,14 +1,14 @@
 //! A lab across two regions: high latency is not a fault.
 
 use insta::assert_snapshot;
-use replab_model::basics::terms::Stream;
-use replab_model::commands::PowerAction;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Effect, Msg, OpOutput};
-use replab_model::nodes::sample::{NodeObservation, Observation, Role, Sample};
-use replab_model::nodes::topology::{Distance, Topology};
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
+use replab_model::cluster::command::PowerAction;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Effect, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Role, Sample};
+use replab_model::cluster::nodes::topology::{Distance, Topology};
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
+use replab_model::vocabulary::terms::Stream;
 
 use crate::screens::{picture, view};
 use crate::support::simulated::{Lab, name, sample, sender};

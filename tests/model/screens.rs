@@ -12,14 +12,14 @@ use std::sync::LazyLock;
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::commands::Command;
-use replab_model::lab::journal::{Actor, Tone};
+use replab_model::cluster::command::Command;
+use replab_model::cluster::work::readers::{ReadPulse, ReadStats};
 use replab_model::lessons::script::StepKind;
-use replab_model::work::readers::{ReadPulse, ReadStats};
+use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::{Lab, Stamp};
 use replab_ui::Glyphs;
-use replab_ui::bindings::TABLE;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::input::bindings::TABLE;
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::view::{Panel, View, Window};
 use replab_ui::windows::command::CommandWindow;
 use replab_ui::windows::command_list::CommandList;
@@ -314,7 +314,7 @@ fn commits_on_an_unresponsive_server_are_unknown() {
         "{drawn}"
     );
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
-    let drawn = text(|p| p.state = replab_model::nodes::sample::NodeState::Exited(None));
+    let drawn = text(|p| p.state = replab_model::cluster::nodes::sample::NodeState::Exited(None));
     assert!(
         drawn.contains("p is down. The commits that waited there got no answer.") && !drawn.contains("None:"),
         "{drawn}"
@@ -339,7 +339,7 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     };
     let drawn = text(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
-    let drawn = text(|m| m.groups[0].nodes[2].state = replab_model::nodes::sample::NodeState::Frozen);
+    let drawn = text(|m| m.groups[0].nodes[2].state = replab_model::cluster::nodes::sample::NodeState::Frozen);
     assert!(
         drawn.contains("and then commits still wait: s2 comes next and does not answer"),
         "{drawn}"
@@ -577,7 +577,7 @@ proptest! {
 }
 
 fn keyboard() -> Vec<Key> {
-    replab_ui::bindings::TABLE
+    replab_ui::input::bindings::TABLE
         .iter()
         .flat_map(|r| r.keys.iter().copied())
         .collect()

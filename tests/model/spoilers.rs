@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Mutex;
 
-use replab_model::lab::messages::{Msg, OpOutcome, OpOutput, Playback};
+use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput, Playback};
 use replab_model::lessons::script::{Step, StepKind, StepProgress};
 use replab_model::{Lab, Stamp, update};
 use replab_pg::versions::major_of;

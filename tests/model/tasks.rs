@@ -1,6 +1,6 @@
 //! Tasks: the learner's solution and the lab's.
 
-use replab_model::lab::messages::Playback;
+use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::StepKind;
 use replab_scenario::{SHIPPED, parse};
 

@@ -5,15 +5,15 @@ mod properties;
 mod story;
 
 use insta::assert_snapshot;
-use replab_model::incident::diagram::BracketKind;
-use replab_model::incident::lanes::LaneState;
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::diagnosis::incident::diagram::BracketKind;
+use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::lessons::script::HighlightTarget;
-use replab_model::nodes::sample::NodeState;
 use replab_model::{Lab, Stamp, update};
 use replab_recording::messages;
 use replab_report::{Report, ReportFormat};
 use replab_ui::Glyphs;
-use replab_ui::keys::Key;
+use replab_ui::input::keys::Key;
 use replab_ui::past::NORMAL_SPEED;
 use replab_ui::view::{Panel, Past, View};
 use story::{Story, failover, split_brain};
@@ -384,7 +384,7 @@ fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
             };
 
             seen = read.at;
-            let is_lost = |loss: &&replab_model::incident::Loss| {
+            let is_lost = |loss: &&replab_model::diagnosis::incident::Loss| {
                 Some(loss.period.from) >= start && loss.is_one_sided != (Some(&loss.server) == read.primary.as_ref())
             };
             let placed: u64 = group

@@ -2,15 +2,15 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::lab::messages::{Milestone, Msg, OpOutput};
-use replab_model::lessons::script::{Step, StepKind};
-use replab_model::work::trace::{
+use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
+use replab_model::cluster::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
+use replab_model::lessons::script::{Step, StepKind};
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Lab, Lsn, OpId};
 use replab_pg::wal_stream::CommitFinder;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::{Glyphs, Panel, View};
 
 use crate::screens::{picture, view};

@@ -5,9 +5,9 @@ mod fresh_samples;
 mod peer_awareness;
 
 use replab_model::Lsn;
-use replab_model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab_model::nodes::sample::{NodeState, Role, Sample, SenderRow};
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_model::cluster::replication::status::LinkStatus;
 
 use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
 
@@ -503,7 +503,7 @@ fn rule_status_names_its_server() {
 #[test]
 fn namesake_is_reported_on_the_server_the_clients_use() {
     let mut lab = two_primaries();
-    let slot = |name: &str, pid| replab_model::nodes::sample::SlotRow {
+    let slot = |name: &str, pid| replab_model::cluster::nodes::sample::SlotRow {
         name: name.into(),
         active: true,
         restart: None,

@@ -2,11 +2,11 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::lab::messages::{Effect, Msg, OpOutput};
-use replab_model::nodes::sample::{NodeState, Role};
-use replab_model::nodes::topology::Topology;
-use replab_model::nodes::watch::comparison::{Comparison, Presence};
-use replab_model::nodes::watch::{RowSet, WatchAnswer, row_text};
+use replab_model::cluster::messages::{Effect, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeState, Role};
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::nodes::watch::comparison::{Comparison, Presence};
+use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer, row_text};
 use replab_model::{NodeName, OpId};
 use replab_ui::{ColourMode, Glyphs, Shade, View};
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use replab_homework::replay_hand_in;
-use replab_model::lab::messages::{Msg, Playback};
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::{HandIn, Solver, StepKind, StepRecord};
 use replab_recording::{FORMAT, Header, encode_header};
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use replab_model::causes::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
 
 #[test]
 fn mktemp_templates_are_long_enough_for_busybox() {

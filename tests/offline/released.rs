@@ -10,14 +10,14 @@ use clap::CommandFactory as _;
 use replab::app::Reply;
 use replab::cli::Cli;
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::work::exam::Trial;
 use replab_model::lessons::condition::Condition;
-use replab_model::work::exam::Trial;
 use replab_recording::RecordingIndex;
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::{Report, SideReport};
 use replab_scenario::{Consent, Edition, Severity, StudentCopy, released};
-use replab_ui::notes::Notes;
+use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

@@ -1,9 +1,9 @@
 //! The WAL archive on real servers: the lab's reports against `psql`, and against the files that a shell sees.
 
-use replab_model::archive::ArchiveMode;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::topology::Topology;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;

@@ -1,10 +1,10 @@
 //! What a DBA does with SQL and PostgreSQL's programs, without the lab's commands: the lab must follow it.
 
 use replab_model::Model;
-use replab_model::basics::terms::{Stream, SyncState};
-use replab_model::lab::messages::WriterPlan;
-use replab_model::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::work::verdict::Verdict;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::cluster::work::verdict::Verdict;
+use replab_model::vocabulary::terms::{Stream, SyncState};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 

@@ -4,7 +4,7 @@ mod accidents;
 mod known_errors;
 mod mistakes;
 
-use replab_model::causes::diagnosis::Diagnosis;
+use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::{Lab, Model};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};

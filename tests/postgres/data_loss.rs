@@ -3,12 +3,11 @@
 use std::collections::HashSet;
 
 use replab_model::Model;
-use replab_model::basics::ranges::Ranges;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_pg::conf;
-use replab_pg::programs;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::vocabulary::ranges::Ranges;
+use replab_pg::{conf, programs};
 use replab_report::Report;
 
 use crate::support::harness::{Harness, name};

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use replab_model::failover::detector::FailoverCause;
-use replab_model::failover::handover::HandoverKind;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::network::timeouts::TimeoutCountdown;
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::failover::detector::FailoverCause;
+use replab_model::cluster::failover::handover::HandoverKind;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::network::timeouts::TimeoutCountdown;
+use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::{Model, Node};
 
 use crate::support::harness::{DEADLINE, Harness, name};

@@ -15,7 +15,7 @@ use bollard::query_parameters::{
 };
 use futures_util::StreamExt as _;
 use replab_model::NodeName;
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use replab_relay::{DialTarget, RelaySite};
 use replab_runtime::docker::{self, DockerRuntime, Engine};
 use replab_runtime::{

@@ -6,11 +6,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use replab_model::Model;
-use replab_model::basics::terms::{Stream, SyncState};
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::sample::SenderRow;
-use replab_model::work::ledger::{LedgerCounts, WriteIds};
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::SenderRow;
+use replab_model::cluster::work::ledger::{LedgerCounts, WriteIds};
+use replab_model::vocabulary::terms::{Stream, SyncState};
 use replab_pg::versions::major_of;
 
 use crate::support::harness::{Harness, name};
@@ -263,7 +263,9 @@ async fn a_timeout_in_a_procedure_fires(harness: &mut Harness) {
     assert!(reported.contains(CANCELLED), "{reported}");
     harness.command("set statement_timeout 0 on p").await;
     harness.until_psql("p", "SELECT count(*) FROM replab.probe", "1").await;
-    assert!(harness.model().node(&name("s1")).unwrap().state == replab_model::nodes::sample::NodeState::Frozen);
+    assert!(
+        harness.model().node(&name("s1")).unwrap().state == replab_model::cluster::nodes::sample::NodeState::Frozen
+    );
 }
 
 async fn timeouts_do_not_fire(harness: &mut Harness) {
@@ -297,10 +299,10 @@ async fn client_disconnects(harness: &mut Harness) {
     harness
         .until_true("no answer", |m| m.ledger.counts().pending == 0)
         .await;
-    let gone = replab_model::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
+    let gone = replab_model::cluster::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
     assert_eq!(
         gone.values()
-            .map(replab_model::basics::ranges::Ranges::count)
+            .map(replab_model::vocabulary::ranges::Ranges::count)
             .sum::<u64>(),
         u64::from(CLIENTS)
     );
@@ -352,7 +354,7 @@ async fn check_event(harness: &mut Harness, event: &Event) {
     let ids = event.class.ids(harness.model());
     let all = ids
         .values()
-        .map(replab_model::basics::ranges::Ranges::count)
+        .map(replab_model::vocabulary::ranges::Ranges::count)
         .sum::<u64>();
     assert_eq!(
         count_present(harness, "p", &ids).await,

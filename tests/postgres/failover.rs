@@ -9,13 +9,13 @@ mod switchovers;
 
 use std::time::Duration;
 
-use replab_model::commands::Rate;
-use replab_model::failover::detector::FailoverCause;
-use replab_model::failover::handover::{Handover, HandoverKind};
-use replab_model::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::sample::{NodeState, Role};
-use replab_model::work::ledger::count;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::failover::detector::FailoverCause;
+use replab_model::cluster::failover::handover::{Handover, HandoverKind};
+use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::{NodeState, Role};
+use replab_model::cluster::work::ledger::count;
 use replab_model::{Lsn, Model};
 
 use crate::support::harness::{Harness, name};

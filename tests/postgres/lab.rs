@@ -7,13 +7,13 @@ mod writers;
 use std::time::Instant;
 
 use replab_model::Model;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::sample::NodeState;
-use replab_model::nodes::sql_result::SessionState;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::ledger::WriteIds;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sql_result::SessionState;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger::WriteIds;
 
 use crate::support::harness::{DEADLINE, Harness, name};
 

@@ -6,13 +6,13 @@ mod firewalls;
 use std::time::{Duration, Instant};
 
 use replab_model::Model;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::network::links::{LinkEnd, Traffic};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::lessons::condition::{Condition, QuantityValue};
-use replab_model::network::links::{LinkEnd, Traffic};
-use replab_model::nodes::sample::NodeState;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
 
 use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::pgserver::latest_heartbeat;

@@ -8,11 +8,11 @@ mod servers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::Model;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::primaries::row_changes::WriterChanges;
-use replab_model::primaries::subscriptions::SubscriptionState;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::primaries::row_changes::WriterChanges;
+use replab_model::cluster::primaries::subscriptions::SubscriptionState;
 use replab_pg::sql::shared_rows;
 
 use crate::support::harness::Harness;

@@ -4,13 +4,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use replab_model::Model;
-use replab_model::causes::diagnosis::Diagnosis;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::patroni::PatroniPlan;
+use replab_model::cluster::work::ledger::ids_union;
+use replab_model::cluster::work::verdict::Verdict;
+use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::topology::Topology;
-use replab_model::patroni::PatroniPlan;
-use replab_model::work::ledger::ids_union;
-use replab_model::work::verdict::Verdict;
 
 use crate::support::harness::{Harness, name};
 use crate::support::patroni::PatroniSetup;

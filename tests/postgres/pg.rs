@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use replab_model::basics::terms::Stream;
-use replab_model::nodes::sample::{Role, Sample};
-use replab_model::work::node_rows::NodeReading;
+use replab_model::cluster::nodes::sample::{Role, Sample};
+use replab_model::cluster::work::node_rows::NodeReading;
+use replab_model::vocabulary::terms::Stream;
 use replab_pg::conf::{self, Upstream};
-use replab_pg::programs;
-use replab_pg::{ControlError, sql};
+use replab_pg::{ControlError, programs, sql};
 
 use crate::support::pgserver::{Lab, START, TestServer, free_port, is_visible, latest_heartbeat, wait_for};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use replab_model::Model;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::work::readers::ReadStats;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::work::readers::ReadStats;
 
 use crate::support::harness::Harness;
 

@@ -3,9 +3,9 @@
 mod public_reports;
 mod seeded;
 
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::work::verdict::Verdict;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::work::verdict::Verdict;
 
 use crate::support::harness::{Harness, name};
 

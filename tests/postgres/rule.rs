@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::commands::CommandOrigin;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::harness::Harness;
@@ -60,7 +60,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
         Some(""),
         "it waits for no standby yet"
     );
-    let runs = |m: replab_model::Model| m.shared.ops.contains_key(&replab_model::basics::ids::OpId(sync));
+    let runs = |m: replab_model::Model| m.shared.ops.contains_key(&replab_model::vocabulary::ids::OpId(sync));
     assert!(
         runs(harness.model()),
         "the lab doesn't say that the rule is in force\n{}",

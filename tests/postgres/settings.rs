@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::messages::WriterPlan;
 
 use crate::support::harness::Harness;
 

@@ -2,9 +2,9 @@
 //! the lab explains and fixes it. Confirmed with `psql` on real PostgreSQL.
 
 use replab_model::Fault;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::standby_settings::AT_LEAST;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::standby_settings::AT_LEAST;
 
 use crate::support::harness::{Harness, name};
 

@@ -3,15 +3,15 @@
 use std::process::Command;
 use std::time::Instant;
 
-use replab_model::basics::terms::Stream;
-use replab_model::lab::journal::JournalEntry;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::SenderRow;
+use replab_model::cluster::nodes::slots::Slot;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger::count;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::sample::SenderRow;
-use replab_model::nodes::slots::Slot;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::ledger::count;
+use replab_model::vocabulary::journal::JournalEntry;
+use replab_model::vocabulary::terms::Stream;
 use replab_model::{Model, Node};
 
 use crate::support::harness::{DEADLINE, Harness, name};

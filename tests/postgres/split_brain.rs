@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::{Lab, Model};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};

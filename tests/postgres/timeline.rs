@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::commands::Rate;
-use replab_model::incident::diagram::BracketKind;
-use replab_model::lab::messages::{Msg, WriterPlan};
-use replab_model::nodes::topology::Topology;
-use replab_model::work::ledger::Ack;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::{Msg, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::ledger::Ack;
+use replab_model::diagnosis::incident::diagram::BracketKind;
 use replab_model::{Model, Stamp};
 use replab_recording::{RecordingIndex, messages};
 

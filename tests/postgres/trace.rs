@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
-use replab_model::basics::rng::SeededRng;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::vocabulary::rng::SeededRng;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Lsn, Model};
 use replab_runtime::docker::RelayMode;
 

@@ -1,9 +1,9 @@
 //! `watch` on real servers, against `psql`.
 
 use replab_model::Model;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::watch::comparison::Comparison;
-use replab_model::nodes::watch::{ServerRows, row_text};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::watch::comparison::Comparison;
+use replab_model::cluster::nodes::watch::{ServerRows, row_text};
 use replab_pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
 
 use crate::support::harness::{Harness, name};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use replab_model::WriteId;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::work::ledger::{self, Ack};
-use replab_model::work::node_rows::NodeReading;
+use replab_model::cluster::work::ledger::{self, Ack};
+use replab_model::cluster::work::node_rows::NodeReading;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_pg::{Classifier, Insert, Privileges, QueryLimits, ServerMessage, Wire, WireError, WriteOutcome, sql};
 use replab_workload::{ClientState, WriterConfig, WriterEvent, Writers};
 use tokio::sync::mpsc;

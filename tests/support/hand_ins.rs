@@ -1,7 +1,7 @@
 //! Makes hand-ins from messages, without a lab.
 
 use replab_model::Stamp;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::HandIn;
 use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
 

@@ -14,13 +14,13 @@ use replab::app::headless::{self, RunMode};
 use replab::app::recorder::{Recorder, RecordingTarget};
 use replab::app::session::{LabSession, TICK};
 use replab::app::signals;
-use replab_model::basics::ids::OpId;
+use replab_model::cluster::command::{Command, CommandOrigin};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::{Command, CommandOrigin};
-use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::lab::routing::request_command;
+use replab_model::commands::routing::request_command;
 use replab_model::lessons::script::Script;
-use replab_model::nodes::topology::Topology;
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{Lab, LabStage, Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_recording::{FORMAT, Header};
@@ -565,7 +565,8 @@ impl Harness {
 
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
-        let line = |e: &replab_model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+        let line =
+            |e: &replab_model::vocabulary::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();
         let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs
@@ -622,7 +623,7 @@ macro_rules! on_backends {
         mod $name {
             use super::*;
             use $crate::support::harness::Harness;
-            use replab_model::nodes::topology::Topology;
+            use replab_model::cluster::nodes::topology::Topology;
 
             #[$processes]
             #[lab_test(multi_thread)]

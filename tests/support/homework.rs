@@ -1,6 +1,6 @@
 //! A lesson for homework, and a student who plays it.
 
-use replab_model::lab::messages::Playback;
+use replab_model::cluster::messages::Playback;
 use replab_report::Report;
 use replab_report::learner::LearnerReport;
 use replab_scenario::StudentCopy;

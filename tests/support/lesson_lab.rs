@@ -1,12 +1,12 @@
 //! A lesson in a lab without servers.
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{QueryRun, Script};
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::nodes::sql_result::SqlResult;
-use replab_model::nodes::topology::Topology;
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{NodeName, Stamp, update};
 
 use super::simulated::brought_up;

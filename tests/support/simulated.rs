@@ -3,13 +3,13 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::CommandOrigin;
-use replab_model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab_model::nodes::sample::{
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
+use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{Group, Lsn, NodeName, Stamp, update};
 
 pub fn name(text: &str) -> NodeName {

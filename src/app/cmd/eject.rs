@@ -7,13 +7,12 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::nodes::snapshot::ClusterSnapshot;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::nodes::snapshot::ClusterSnapshot;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::{Lab, POSTGRES, escape_control_chars};
-use replab_pg::Secret;
 use replab_pg::quote::is_setting_name;
-use replab_pg::versions;
+use replab_pg::{Secret, versions};
 use replab_report::eject::{EjectPlan, EjectedFile};
 
 use crate::app::print::print;

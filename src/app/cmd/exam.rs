@@ -4,8 +4,8 @@ use std::io;
 
 use color_eyre::eyre::{Result, WrapErr as _, bail};
 use replab_exam::{ExamReport, TrialReport, plan_trials_with_pauses};
-use replab_model::nodes::topology::Topology;
-use replab_model::work::exam::{Grade, Trial};
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_report::ReportFormat;
 use replab_report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
 use tokio::sync::watch;
@@ -188,7 +188,7 @@ fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
         String::new()
     };
     let sentences = trial.why.lines().chain(trial.advice.lines());
-    let lines = sentences.flat_map(|line| replab_ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
+    let lines = sentences.flat_map(|line| replab_ui::text::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
     let lines: String = lines
         .map(|line| format!("    {}\n", line.to_string().trim_end()))
         .collect();

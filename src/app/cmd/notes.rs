@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use color_eyre::eyre::Result;
 use replab_model::escape_control_chars;
-use replab_ui::keys::{Key, KeyInput};
-use replab_ui::notes::Notes;
+use replab_ui::class::notes::Notes;
+use replab_ui::input::keys::{Key, KeyInput};
 use tokio::time::interval;
 
 use crate::app::print::{print, print_or_exit};
@@ -83,9 +83,9 @@ async fn show_notes_until_quit_or_end(
     loop {
         screen.draw(|frame, view| match &connection {
             Some(connection) => {
-                replab_ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.lab_age_us(), view);
+                replab_ui::class::notes::render(frame, &connection.lab, notes.as_ref(), connection.lab_age_us(), view);
             }
-            None => replab_ui::notes::render_waiting(frame, &connect_error, view),
+            None => replab_ui::class::notes::render_waiting(frame, &connect_error, view),
         })?;
 
         let is_connected = connection.is_some();

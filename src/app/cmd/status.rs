@@ -1,8 +1,8 @@
 //! `replab status`: the state of the running lab's nodes, with the cause of each problem.
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::basics::text::escape_keeping_newlines;
-use replab_model::causes::diagnosis::{ClusterStatus, Diagnosis};
+use replab_model::diagnosis::explanation::{ClusterStatus, Diagnosis};
+use replab_model::vocabulary::text::escape_keeping_newlines;
 
 use crate::app::print::{print, print_json};
 use crate::app::socket::STATUS;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use color_eyre::eyre::Result;
 use replab_drive::{Context, Endpoint};
 use replab_model::NodeName;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_pg::sql::application::{SUPERUSER, TEST_DATABASE};
 
 use super::run::{self, environment};

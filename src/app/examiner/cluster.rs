@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::commands::{Command, Sql};
-use replab_model::lab::messages::Msg;
-use replab_model::work::exam::{Grade, Trial};
+use replab_model::cluster::command::{Command, Sql};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_model::{Lab, Node, NodeName};
 use replab_pg::Control;
 use tokio::sync::{mpsc, watch};

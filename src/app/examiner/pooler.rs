@@ -4,7 +4,7 @@
 use std::fs;
 
 use replab_exam::TrialReport;
-use replab_model::work::exam::{Grade, Trial};
+use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_relay::sockets;
 
 use super::addresses::ExamAddresses;

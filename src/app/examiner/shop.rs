@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use replab_exam::TrialReport;
-use replab_model::commands::{HandoverCommand, PRIMARY_HOST};
-use replab_model::lab::messages::Msg;
-use replab_model::work::exam::{Grade, Trial};
-use replab_model::work::shop::ShopActivity;
+use replab_model::cluster::command::{HandoverCommand, PRIMARY_HOST};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::work::exam::{Grade, Trial};
+use replab_model::cluster::work::shop::ShopActivity;
 use replab_pg::sql::DATABASE;
 use replab_relay::tap::PRIMARY;
 use tokio::sync::broadcast;

@@ -1,13 +1,13 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
-use replab_model::basics::text::count_with_noun;
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
 use replab_model::lessons::script::{QuizQuestion, Script, Step};
+use replab_model::vocabulary::text::count_with_noun;
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::course::Language;
 use replab_scenario::recipes::Recipe;
 use replab_ui::class::Poll;
-use replab_ui::lesson::words::{ExecutedSql, LessonText};
+use replab_ui::panels::lesson::words::{ExecutedSql, LessonText};
 
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use color_eyre::eyre::Result;
 use replab_model::POSTGRES;
-use replab_model::nodes::topology::Topology;
-use replab_model::patroni::PatroniPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::patroni::PatroniPlan;
 use replab_pg::versions::{self, VersionRequirement};
 use replab_runtime::RuntimeError;
 use replab_runtime::docker::{self, Engine, Image, ImageChoice};

@@ -1,8 +1,8 @@
 //! Patroni, etcd and HAProxy on this machine: whether a lab can get them, and which lessons can't be played without.
 
 use color_eyre::eyre::{Result, eyre};
-use replab_model::basics::text::count_with_noun;
-use replab_model::patroni::PatroniPlan;
+use replab_model::cluster::patroni::PatroniPlan;
+use replab_model::vocabulary::text::count_with_noun;
 use replab_runtime::process::fetch::tools::{InstalledTool, Source, Tool, Tools};
 use replab_runtime::{Dirs, RuntimeError, owner};
 use replab_scenario::Scenario;

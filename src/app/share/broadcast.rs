@@ -3,14 +3,14 @@
 //!
 //! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
-use replab_model::commands::ShellCommand;
+use replab_model::cluster::command::ShellCommand;
 use replab_model::{Lab, Stamp};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
 use replab_ui::View;
-use replab_ui::animation::Animation;
 use replab_ui::class::ClassStatus;
-use replab_ui::lesson::words::current_lesson_text;
+use replab_ui::export::animation::Animation;
+use replab_ui::panels::lesson::words::current_lesson_text;
 use replab_ui::view::Medium;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use color_eyre::eyre::{Result, eyre};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::{Lab, escape_control_chars};
 use replab_scenario::course::{BUILT_IN, Course};

@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use replab_drive::Context;
-use replab_model::commands::{ShellCommand, admit};
+use replab_model::cluster::command::ShellCommand;
+use replab_model::commands::admit;
 use replab_model::{Lab, NodeName};
 use replab_runtime::{Shell, ShellOutput, ShellSpec};
 use serde::{Deserialize, Serialize};

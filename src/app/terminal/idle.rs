@@ -57,7 +57,7 @@ fn waits_for_reader(script: &Script) -> bool {
 #[cfg(test)]
 mod tests {
     use replab_model::Stamp;
-    use replab_model::lab::messages::Msg;
+    use replab_model::cluster::messages::Msg;
     use replab_model::lessons::script::Step;
 
     use super::*;

@@ -2,7 +2,7 @@
 //! it.
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
-use replab_ui::shell::{ExpectedKey, ShellScreen};
+use replab_ui::panels::shell::{ExpectedKey, ShellScreen};
 
 use crate::app::terminal::inputs::InputEvent;
 

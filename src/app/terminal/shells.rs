@@ -1,4 +1,4 @@
-//! The programs behind the shell pane: `replab shell NODE` in a pseudo-terminal for each node. `replab_ui::shell` has
+//! The programs behind the shell pane: `replab shell NODE` in a pseudo-terminal for each node. `replab_ui::panels::shell` has
 //! their screens.
 
 use std::collections::BTreeMap;
@@ -8,8 +8,8 @@ use std::process::ExitStatus;
 use pty_process::{OwnedReadPty, OwnedWritePty, Size};
 use replab_model::{Lab, NodeName};
 use replab_ui::View;
-use replab_ui::keys::Key;
-use replab_ui::shell::ShellScreen;
+use replab_ui::input::keys::Key;
+use replab_ui::panels::shell::ShellScreen;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Child;
 use tokio::sync::{mpsc, watch};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use replab_model::archive::listing::{StoreListing, StoredBackup};
-use replab_model::lab::messages::Msg;
-use replab_model::nodes::sample::Observation;
+use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::Observation;
 use replab_model::{NodeName, escape_control_chars};
 use replab_pg::control::Control;
 use replab_pg::{archive, sql};

@@ -1,6 +1,6 @@
 //! Reverts a comparison's temporary changes, even if the comparison failed.
 
-use replab_model::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::sql::compare;
 

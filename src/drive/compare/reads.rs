@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::work::comparison::ComparisonColumn;
+use replab_model::cluster::work::comparison::ComparisonColumn;
 use replab_pg::sql::compare;
 
 use crate::Result;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use replab_model::NodeName;
-use replab_model::network::regions::Regions;
-use replab_model::nodes::topology::RegionName;
-use replab_model::work::comparison::ComparisonColumn;
+use replab_model::cluster::network::regions::Regions;
+use replab_model::cluster::nodes::topology::RegionName;
+use replab_model::cluster::work::comparison::ComparisonColumn;
 use replab_pg::control::Control;
 use replab_pg::sql::compare;
 use tokio::time::sleep;

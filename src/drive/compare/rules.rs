@@ -1,9 +1,9 @@
 //! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
 use replab_model::NodeName;
-use replab_model::primaries::subscriptions::ResolvedSubscription;
-use replab_model::replication::sync_rule::SyncRule;
-use replab_model::work::comparison::BenchTarget;
+use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::cluster::work::comparison::BenchTarget;
 use replab_pg::quote::ident;
 use replab_pg::sql::{compare, ddl};
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::nodes::sample::Role;
-use replab_model::work::comparison::ComparisonColumn;
+use replab_model::cluster::nodes::sample::Role;
+use replab_model::cluster::work::comparison::ComparisonColumn;
 use replab_pg::sql::compare;
 use tokio::time::{Instant, sleep};
 

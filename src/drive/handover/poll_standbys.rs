@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use replab_model::NodeName;
-use replab_model::failover::election::PollAnswer;
-use replab_model::lab::messages::OpOutput;
+use replab_model::cluster::failover::election::PollAnswer;
+use replab_model::cluster::messages::OpOutput;
 use replab_pg::sql;
 use tokio::time::{Instant, sleep, timeout};
 

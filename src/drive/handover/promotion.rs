@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::lab::messages::{Milestone, OpOutput};
-use replab_model::nodes::sample::{Role, Sample};
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::messages::{Milestone, OpOutput};
+use replab_model::cluster::nodes::sample::{Role, Sample};
+use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_pg::control::Control;
 use replab_pg::sql;
 use tokio::time::{Instant, sleep};

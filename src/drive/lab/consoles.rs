@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::commands::Sql;
-use replab_model::commands::action::SqlRights;
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::sql_result::{SessionState, SqlResult};
+use replab_model::cluster::command::Sql;
+use replab_model::cluster::command::action::SqlRights;
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use replab_pg::control::ControlError;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use replab_model::NodeName;
-use replab_model::basics::text::shell_quote_if_needed;
-use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
+use replab_model::vocabulary::text::shell_quote_if_needed;
 use replab_pg::conf::{self, Upstream};
 use replab_pg::sql::{self, CONTROL_ROLE, DATABASE};
 

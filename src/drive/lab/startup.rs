@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use futures_util::future::{try_join, try_join_all};
 use replab_model::NodeName;
-use replab_model::nodes::topology::{NodePlan, Topology, lab_identity_text};
-use replab_pg::conf::Setting;
+use replab_model::cluster::nodes::topology::{NodePlan, Topology, lab_identity_text};
+use replab_pg::conf::{self, Setting};
 use replab_pg::control::Control;
 use replab_pg::secret::Secret;
-use replab_pg::{conf, sql};
+use replab_pg::sql;
 use replab_runtime::DataOrigin;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

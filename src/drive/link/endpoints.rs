@@ -7,8 +7,8 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use replab_model::network::links::Traffic;
-use replab_model::nodes::topology::RegionName;
+use replab_model::cluster::network::links::Traffic;
+use replab_model::cluster::nodes::topology::RegionName;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::conf;
 use replab_relay::{DialTarget, ListenAddress};

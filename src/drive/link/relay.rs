@@ -2,9 +2,9 @@
 
 use std::net::Ipv4Addr;
 
-use replab_model::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
-use replab_model::network::regions::Regions;
-use replab_model::nodes::topology::RegionName;
+use replab_model::cluster::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
+use replab_model::cluster::network::regions::Regions;
+use replab_model::cluster::nodes::topology::RegionName;
 use replab_model::{NodeName, OpId};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
 use tokio::sync::watch;

@@ -10,18 +10,17 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::try_join3;
-use replab_model::basics::terms::Stream;
-use replab_model::commands::RejoinMethod;
-use replab_model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
-use replab_model::lab::messages::{Milestone, OpOutput};
-use replab_model::nodes::sample::Sample;
-use replab_model::work::ledger::{self, WriteIds};
-use replab_model::work::node_rows::NodeReading;
+use replab_model::cluster::command::RejoinMethod;
+use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_model::cluster::messages::{Milestone, OpOutput};
+use replab_model::cluster::nodes::sample::Sample;
+use replab_model::cluster::work::ledger::{self, WriteIds};
+use replab_model::cluster::work::node_rows::NodeReading;
+use replab_model::vocabulary::terms::Stream;
 use replab_model::{Lsn, NodeName};
 use replab_pg::conf::{self, Setting, Upstream};
 use replab_pg::control::Control;
-use replab_pg::programs;
-use replab_pg::sql;
+use replab_pg::{programs, sql};
 use replab_runtime::{NodeFile, NodeJob, NodePath};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::NodeObservation;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::NodeObservation;
 use replab_pg::conf::{self, Setting, Upstream};
 use replab_pg::control::Control;
 use replab_pg::sql;

@@ -10,7 +10,7 @@ use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
-use replab_model::basics::text::{clip_chars, escape_control_chars};
+use replab_model::vocabulary::text::{clip_chars, escape_control_chars};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

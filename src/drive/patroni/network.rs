@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use replab_model::NodeName;
-use replab_model::patroni::etcd_name;
+use replab_model::cluster::patroni::etcd_name;
 use replab_pg::sql::CONTROL_ROLE;
 use replab_relay::proxy::{Proxy, Route};
 

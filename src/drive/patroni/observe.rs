@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::patroni::Service;
-use replab_model::patroni::log::message_in;
-use replab_model::patroni::messages::is_routine;
-use replab_model::patroni::observations::PatroniObservation;
+use replab_model::cluster::patroni::Service;
+use replab_model::cluster::patroni::log::message_in;
+use replab_model::cluster::patroni::messages::is_routine;
+use replab_model::cluster::patroni::observations::PatroniObservation;
 
 use super::Patroni;
 use crate::Context;

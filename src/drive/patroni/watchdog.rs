@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::patroni::observations::{PatroniObservation, WatchdogEvent};
+use replab_model::cluster::patroni::observations::{PatroniObservation, WatchdogEvent};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::unix::pipe;
 use tokio::time::sleep;

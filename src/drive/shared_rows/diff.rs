@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use replab_model::NodeName;
-use replab_model::primaries::shared_rows::{DiffResult, OtherRowDifference};
+use replab_model::cluster::primaries::shared_rows::{DiffResult, OtherRowDifference};
 use replab_pg::sql::fingerprints::{Fingerprint, SESSION, Slice};
 use replab_pg::sql::rows::{TextRows, decode_selected_rows};
 use replab_pg::sql::tables::Table;

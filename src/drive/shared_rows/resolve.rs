@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::basics::text::joined;
-use replab_model::primaries::shared_rows::{DiffResult, ReplicationPair};
+use replab_model::cluster::primaries::shared_rows::{DiffResult, ReplicationPair};
+use replab_model::vocabulary::text::joined;
 use replab_pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
 use replab_pg::sql::tables::Table;
 use replab_pg::sql::{self, constraints, fingerprints, shared_rows};

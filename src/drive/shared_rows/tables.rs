@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use replab_model::NodeName;
-use replab_model::basics::text::joined;
-use replab_model::primaries::shared_rows::ALL_TABLES;
+use replab_model::cluster::primaries::shared_rows::ALL_TABLES;
+use replab_model::vocabulary::text::joined;
 use replab_pg::sql::rows::RowSelection;
 use replab_pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
 

@@ -1,10 +1,10 @@
 //! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in
 //! `validate`.
 
+use crate::cluster::command::{Command, HandoverCommand};
+use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::commands::checks::{is_streaming, require_stable_topology};
 use crate::commands::handler::{self, ValidationResult};
-use crate::commands::{Command, HandoverCommand};
-use crate::primaries::subscriptions::SubscriptionState;
 use crate::{LabStage, Model, Node, Shared};
 
 /// How long to wait for the next sample, which normally arrives within 250 ms.
@@ -23,15 +23,7 @@ pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
 
 /// Whether the lesson's task lets the learner run the command.
 pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult {
-    // In homework, leaving the lesson doesn't lift a task's restriction.
-    let homework = shared
-        .suspended_script
-        .as_ref()
-        .filter(|script| script.hand_in.is_some());
-    let Some(script) = shared.script.as_ref().or(homework) else {
-        return Ok(());
-    };
-    script.why_task_refuses(command).map_or(Ok(()), Err)
+    shared.why_task_refuses(command).map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.

@@ -1,116 +1,17 @@
 //! `archive`: the lab's WAL archive, its faults, and standbys that read from it.
 
-use crate::archive::archiver::CommandKind;
-use crate::archive::segment::Segment;
-use crate::archive::{ArchiveMode, ONE_GROUP_ONLY};
-use crate::basics::text::{format_bytes, joined, quote_input};
-use crate::basics::units::{SIZES, parse_quantity};
-use crate::commands::CommandOrigin;
-use crate::commands::action::Action;
-use crate::commands::arguments::{ArgCursor, ArgumentError};
+use crate::cluster::archive::archiver::CommandKind;
+use crate::cluster::archive::{ArchiveMode, ONE_GROUP_ONLY};
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{ArchiveAction, ArchiveCommand, CommandOrigin};
+use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
-use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::{format_bytes, joined};
 use crate::{Fault, Model, ModelMut, Node, NodeName};
 
-/// A command about the WAL archive.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ArchiveCommand {
-    Status,
-    Mode(ArchiveMode),
-    Switch,
-    /// Gives a standby the lab's `restore_command`, or (false) takes it away.
-    Fetch(NodeName, bool),
-    /// Breaks the `archive_command` of this node, or of the primary.
-    Fail(Option<NodeName>),
-    /// Takes this segment out of the archive, or the newest one.
-    Lose(Option<Segment>),
-    HealNode(NodeName),
-    HealSegment(Segment),
-    /// The store's size limit, in bytes.
-    Limit(u64),
-}
-
-/// What `drive` does for an [`ArchiveCommand`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ArchiveAction {
-    /// Changes the lab's settings. Each node comes with whether its command stays broken.
-    Configure(ArchiveMode, Vec<(NodeName, bool)>),
-    /// Gives a node the broken `archive_command` (true), or the working one.
-    SetBroken(NodeName, bool),
-    Switch(NodeName),
-    /// Gives a standby the lab's `restore_command`, or takes it away. `upstream` is the server that has the standby's
-    /// slot, if that slot is lost.
-    Fetch {
-        standby: NodeName,
-        on: bool,
-        upstream: Option<NodeName>,
-    },
-    Lose(Option<Segment>),
-    PutBack(Segment),
-}
-
-use ArchiveCommand as C;
-
-spellings! {
-    ArchiveCommand;
-    "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]" "the WAL archive: set archive_mode, end a segment, let a standby read from it, or inject a fault; alone, what it has" by parse_limit:
-        [] => Status;
-        [mode] => Mode(mode);
-        ["switch"] => Switch;
-        ["fetch" node] => Fetch(node, true);
-        ["fetch" node "off"] => Fetch(node, false);
-        ["fail"] => Fail(None);
-        ["fail" node] => Fail(Some(node));
-        ["lose"] => Lose(None);
-        ["lose" segment] => Lose(Some(segment));
-        ["heal" segment] => HealSegment(segment);
-        ["heal" node] => HealNode(node);
-    display {
-        Self::Limit(bytes) => ("archive limit {}MB", bytes >> 20),
-    }
-}
-
-/// A limit has whole megabytes, and at least one.
-fn parse_limit(args: &str) -> Result<C, ArgumentError> {
-    let (size, _): (String, _) = ArgCursor(args).skip_keyword("limit")?.parse_remainder()?;
-    match parse_quantity(&size, SIZES).map(|bytes| bytes >> 20 << 20) {
-        Some(0) => Err(format!("{} is less than the lowest limit, 1MB", quote_input(&size)).into()),
-        Some(bytes) => Ok(C::Limit(bytes)),
-        None => Err(format!("{} is not a size such as 100MB or 2GB", quote_input(&size)).into()),
-    }
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        let facts = match self {
-            Self::Status => CommandFacts {
-                read_only: true,
-                ..CommandFacts::default()
-            },
-            Self::Mode(_) | Self::Fail(None) => CommandFacts {
-                needs_engine: true,
-                ..CommandFacts::default()
-            },
-            Self::Fail(Some(node)) | Self::HealNode(node) => CommandFacts {
-                needs_engine: true,
-                ..CommandFacts::naming_nodes(&[node])
-            },
-            Self::Fetch(node, _) => CommandFacts {
-                validated_against: NodeScope::Named,
-                ..CommandFacts::naming_nodes(&[node])
-            },
-            Self::Switch | Self::Lose(_) | Self::HealSegment(_) | Self::Limit(_) => CommandFacts::default(),
-        };
-        CommandFacts {
-            scope: CommandScope::Lab,
-            ..facts
-        }
-    }
-
+impl ArchiveCommand {
     /// What a DBA would type; see `Command::example`.
     pub(super) fn example(&self, primary: &str) -> Option<String> {
         const COPY: &str = "test ! -f /archive/%f && cp %p /archive/%f";
@@ -149,7 +50,7 @@ impl C {
     }
 }
 
-impl CommandHandler for C {
+impl CommandHandler for ArchiveCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         if model.shared.group_names.len() > 1 {
             return Err(ONE_GROUP_ONLY.to_owned());

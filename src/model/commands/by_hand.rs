@@ -1,7 +1,7 @@
 //! What a DBA would type instead of a lab command. These lines work in the lab's shells; `examples` has those that
 //! don't.
 
-use crate::commands::{
+use crate::cluster::command::{
     ArchiveCommand, Command, HandoverCommand, MemberCommand, NodeCommand, PowerAction, RejoinMethod, RestoreCommand,
     RuleCommand, ShellLine,
 };

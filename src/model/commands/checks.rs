@@ -1,10 +1,10 @@
 //! Checks that several families of commands share. Each error is a sentence that says why not, and what would help.
 
-use crate::basics::terms::Stream;
+use crate::cluster::command::{Command, PrimaryEffect};
+use crate::cluster::nodes::sample::{NodeState, Role};
+use crate::cluster::replication::status::LinkStatus;
 use crate::commands::handler::ValidationResult;
-use crate::commands::{Command, PrimaryEffect};
-use crate::nodes::sample::{NodeState, Role};
-use crate::replication::status::LinkStatus;
+use crate::vocabulary::terms::Stream;
 use crate::{Model, Node, NodeName};
 
 pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {

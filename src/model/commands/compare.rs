@@ -1,53 +1,14 @@
 //! `compare`: benchmarks several alternatives side by side.
 
-use crate::commands::action::Action;
-use crate::commands::arguments::{ArgCursor, ArgumentError};
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{Command, CommandOrigin, CompareCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::replication::status::LinkStatus;
+use crate::cluster::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
 use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
-use crate::commands::facts::{CommandFacts, CommandScope};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::replication::status::LinkStatus;
-use crate::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
+use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut, Node, NodeName};
-
-/// Measures all alternatives of this subject in turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompareCommand(pub ComparisonSubject);
-
-spellings! {
-    CompareCommand;
-    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for" by parse_subject:
-    display {
-        Self(subject) => ("compare {subject}"),
-    }
-}
-
-fn parse_subject(args: &str) -> Result<CompareCommand, ArgumentError> {
-    let (subject, _) = ArgCursor(args).parse_remainder()?;
-    Ok(CompareCommand(subject))
-}
-
-impl CompareCommand {
-    pub(super) fn facts(self) -> CommandFacts {
-        let tries_rules = self.0 == ComparisonSubject::Rules;
-        let scope = if self.0 == ComparisonSubject::Regions {
-            CommandScope::Lab
-        } else {
-            CommandScope::Group
-        };
-
-        CommandFacts {
-            scope,
-            uses_subscriptions: tries_rules || self.0 == ComparisonSubject::Regions,
-            configures: tries_rules,
-            cuts_links: tries_rules,
-            ..CommandFacts::default()
-        }
-    }
-}
 
 impl CommandHandler for CompareCommand {
     fn validate(&self, model: Model) -> ValidationResult {

@@ -1,11 +1,11 @@
 //! Relations between commands: equivalence and inverse, and the state that a command leads to.
 
-use crate::commands::checks::is_streaming;
-use crate::commands::{
+use crate::cluster::command::{
     ArchiveCommand, Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PatroniCommand,
     PatroniSetting, PowerAction, RestoreCommand, RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
-use crate::replication::sync_rule::SyncRule;
+use crate::cluster::replication::sync_rule::SyncRule;
+use crate::commands::checks::is_streaming;
 use crate::{Lab, Model, Node, NodeName, Stamp};
 
 impl Command {

@@ -1,18 +1,12 @@
 //! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
-use crate::basics::text::quote_input;
-use crate::commands::CommandOrigin;
-use crate::commands::arguments::{ArgCursor, ArgumentError, require};
+use crate::cluster::command::{CommandOrigin, ExamCommand, PRIMARY_HOST};
+use crate::cluster::messages::Effect;
+use crate::cluster::work::exam::Grade;
 use crate::commands::checks::{require_primary, require_stable_topology};
-use crate::commands::facts::{CommandFacts, CommandScope};
 use crate::commands::handler::{CommandHandler, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::lab::messages::Effect;
-use crate::work::exam::{Grade, Trial};
 use crate::{Model, ModelMut, NodeName};
 
-/// The host name that always leads to the current primary, as a name in DNS would.
-pub const PRIMARY_HOST: &str = "primary";
 /// The libpq keywords that the shop accepts. Others would let a lesson's file lead psql to servers and files that
 /// aren't the lab's.
 const KEYWORDS: [&str; 7] = [
@@ -24,44 +18,6 @@ const KEYWORDS: [&str; 7] = [
     "keepalives_interval",
     "keepalives_count",
 ];
-
-/// A trial, and the keywords and values of the shop's connection string.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
-
-spellings! {
-    ExamCommand;
-    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "the shop, a script with psql, runs a trial of `replab exam` with this connection string. A host is a node, or primary" by parse:
-    display {
-        Self(trial, pairs) => ("exam {trial} {}", pairs.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")),
-    }
-}
-
-fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
-    let (trial, rest) = ArgCursor(text).parse_next_word()?;
-    let is_plain =
-        |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-,".contains(c));
-    let mut pairs = Vec::new();
-    for word in rest.0.split_whitespace() {
-        let pair = word
-            .split_once('=')
-            .filter(|(keyword, value)| is_plain(keyword) && is_plain(value));
-        let (keyword, value) = pair.ok_or_else(|| {
-            format!(
-                "{} is not KEYWORD=VALUE, of letters, digits, `_`, `-` and commas",
-                quote_input(word)
-            )
-        })?;
-        pairs.push((keyword.to_owned(), value.to_owned()));
-    }
-
-    let command = ExamCommand(trial, pairs);
-    require(
-        command.conninfo_hosts().next().is_some(),
-        "the connection string has no host=",
-    )?;
-    Ok(command)
-}
 
 fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {
     const ROLES: [&str; 6] = ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
@@ -76,24 +32,6 @@ fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {
             "the shop doesn't accept {keyword}. Valid keywords: {}",
             KEYWORDS.join(", ")
         )),
-    }
-}
-
-impl ExamCommand {
-    fn conninfo_hosts(&self) -> impl Iterator<Item = &str> {
-        self.1
-            .iter()
-            .filter(|(keyword, _)| keyword == "host")
-            .flat_map(|(_, hosts)| hosts.split(','))
-    }
-
-    pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts {
-            scope: CommandScope::Lab,
-            cuts_links: self.0 == Trial::Cut,
-            needs_engine: true,
-            ..CommandFacts::default()
-        }
     }
 }
 

@@ -4,15 +4,15 @@
 //! Each text says where, and has what to type between backticks. Where PostgreSQL has no command, it says what people
 //! do instead.
 
-use crate::commands::{
+use crate::cluster::command::{
     Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
     PowerAction, RejoinMethod, RestoreCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
-use crate::network::links::{LinkFaultKind, LinkSelector};
-use crate::restore::target::{RestoreRequest, Target, TargetTimeline};
-use crate::work::comparison::ComparisonSubject;
-use crate::work::exam::Trial;
-use crate::work::readers::ReadRoute;
+use crate::cluster::network::links::{LinkFaultKind, LinkSelector};
+use crate::cluster::restore::target::{RestoreRequest, Target, TargetTimeline};
+use crate::cluster::work::comparison::ComparisonSubject;
+use crate::cluster::work::exam::Trial;
+use crate::cluster::work::readers::ReadRoute;
 use crate::{Model, NodeName};
 
 impl Command {

@@ -2,11 +2,11 @@
 
 use std::ops::Deref;
 
-use crate::commands::action::Action;
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::patroni::managed::ManagedCommand;
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
+use crate::vocabulary::journal::Tone;
 use crate::{Group, Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.

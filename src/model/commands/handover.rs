@@ -1,123 +1,25 @@
 //! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have
 //! answered.
 
-use crate::basics::text::format_bytes;
-use crate::basics::text::quote_input;
-use crate::commands::action::Action;
-use crate::commands::arguments::{ArgCursor, ArgumentError, parse_time};
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{CommandOrigin, HandoverCommand, PowerAction, PrimaryEffect};
+use crate::cluster::failover::detector::{AutoFailover, FailoverCause};
+use crate::cluster::failover::handover::HandoverKind;
+use crate::cluster::failover::{poll_standbys, promotion};
+use crate::cluster::messages::{Effect, HandoverResult, OpOutput};
+use crate::cluster::nodes::sample::{NodeState, Role};
+use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
 use crate::commands::checks::{
     is_streaming, require_member, require_node, require_none_in_progress, require_promotable, require_running,
     require_stable_topology, require_up,
 };
-use crate::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{Command, CommandOrigin, PowerAction, restore};
-use crate::failover::detector::{AutoFailover, FailoverCause};
-use crate::failover::handover::HandoverKind;
-use crate::failover::{poll_standbys, promotion};
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::{Effect, HandoverResult, OpOutput};
-use crate::nodes::sample::{NodeState, Role};
-use crate::replication::status::{LinkStatus, StandbyStatus};
+use crate::commands::restore;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::format_bytes;
 use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
-/// A command about which node is the primary.
-#[derive(Clone, Debug, PartialEq)]
-pub enum HandoverCommand {
-    Promote(NodeName),
-    Switchover(NodeName),
-    Failover { allow_loss: bool },
-    AutoFailover(Option<AutoFailover>),
-    Fence(NodeName),
-}
-
-use HandoverCommand as C;
-
-spellings! {
-    HandoverCommand;
-    "promote" "NODE" "promote a standby (plain PostgreSQL: the rule is not carried over)":
-        [node] => Promote(node);
-    "switchover" "NODE" "planned switchover to NODE: only unlogged tables lose rows, and the rule is carried over":
-        [node] => Switchover(node);
-    "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum":
-        [] => Failover { allow_loss: false };
-        ["allow-loss"] => Failover { allow_loss: true };
-    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)" by parse_auto_failover:
-        ["off"] => AutoFailover(None);
-    "fence" "NODE" "kill one of two primaries (SIGKILL)":
-        [node] => Fence(node);
-    display {
-        Self::AutoFailover(Some(auto)) => ("auto-failover on {auto}"),
-    }
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        let handover = CommandFacts {
-            primary_effect: PrimaryEffect::Changes,
-            needs_engine: true,
-            validated_against: NodeScope::AllNodes,
-            observed_on: NodeScope::AllNodes,
-            ..CommandFacts::default()
-        };
-        match self {
-            Self::Promote(n) => CommandFacts {
-                primary_effect: PrimaryEffect::Changes,
-                validated_against: NodeScope::Named,
-                ..CommandFacts::naming_nodes(&[n])
-            },
-            Self::Switchover(n) => CommandFacts {
-                names: vec![n.clone()],
-                ..handover
-            },
-            Self::Failover { .. } => handover,
-            Self::AutoFailover(_) => CommandFacts::default(),
-            Self::Fence(n) => CommandFacts {
-                primary_effect: PrimaryEffect::Uncertain,
-                needs_confirmation: true,
-                keeps_running_primary: true,
-                validated_against: NodeScope::Named,
-                observed_on: NodeScope::TargetAndUpstream,
-                ..CommandFacts::with_process_effect(ProcessEffect::Terminates, n)
-            },
-        }
-    }
-}
-
-impl Command {
-    /// The standby that it promotes by hand.
-    pub fn promoted_standby(&self) -> Option<&NodeName> {
-        if let Self::Handover(C::Promote(node)) = self {
-            Some(node)
-        } else {
-            None
-        }
-    }
-}
-
-fn parse_auto_failover(args: &str) -> Result<C, ArgumentError> {
-    let mut words = ArgCursor(args).skip_keyword("on")?.0.split_whitespace();
-    let mut auto = AutoFailover::default();
-    while let Some(word) = words.next() {
-        match word {
-            "timeout" => auto.timeout_ms = parse_time(words.next().unwrap_or_default(), 100_000..=600_000_000)? / 1_000,
-            "no-fence" => auto.fence = false,
-            "allow-loss" => auto.allow_loss = true,
-            _ => {
-                return Err(format!(
-                    "expected `timeout`, `no-fence` or `allow-loss`, not {}",
-                    quote_input(word)
-                )
-                .into());
-            }
-        }
-    }
-
-    Ok(C::AutoFailover(Some(auto)))
-}
-
-impl CommandHandler for C {
+impl CommandHandler for HandoverCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Promote(n) => validate_promote(model, n),
@@ -456,13 +358,5 @@ fn describe_fence(model: Model, name: &NodeName) -> String {
             "{name} is fenced: {only} is the only running primary. `verify` says what is lost, `rejoin {name}` brings {name} back"
         ),
         several => format!("{name} is fenced; {} are still primaries", several.join(" and ")),
-    }
-}
-
-impl Model<'_> {
-    /// Whether a standby is being promoted by hand.
-    pub fn is_promoting(self) -> bool {
-        self.active_commands()
-            .any(|command| command.promoted_standby().is_some())
     }
 }

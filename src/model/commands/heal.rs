@@ -1,16 +1,16 @@
 //! `heal` without arguments, for one group after the other. It repairs each fault by its own command, and never creates
 //! a primary.
 
-use crate::causes::logged_errors::Activity;
-use crate::causes::problems::{Cause, Problem, ProblemState};
-use crate::commands::action::Action;
-use crate::commands::patroni::repair_command;
+use crate::cluster::command::action::Action;
+use crate::cluster::command::patroni::repair_command;
+use crate::cluster::command::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::cluster::log::logged_errors::Activity;
+use crate::cluster::messages::Effect;
+use crate::cluster::network::links::Links;
+use crate::cluster::patroni::Service;
 use crate::commands::requests::{Accepted, start_or_defer_command};
-use crate::commands::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::Effect;
-use crate::network::links::Links;
-use crate::patroni::Service;
+use crate::diagnosis::problems::{Cause, Problem, ProblemState};
+use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Fault, Group, Model, ModelMut, Node, NodeName};
 
 /// The command that repairs a node's fault, or why `heal` leaves the node as it is. None for links, and for a node that

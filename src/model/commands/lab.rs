@@ -1,134 +1,21 @@
 //! Commands for the lab as a whole: heartbeat, `verify`, `reset` and SQL.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
-use crate::basics::text::count_with_noun;
-use crate::commands::action::{Action, SqlRights};
-use crate::commands::arguments::{ArgCursor, Argument as _, ArgumentError};
+use crate::cluster::command::action::{Action, SqlRights};
+use crate::cluster::command::{CommandOrigin, LabCommand, Sql};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::sql_result::{SqlResult, summarize_result};
+use crate::cluster::nodes::topology::lab_identity_text;
+use crate::cluster::primaries::row_changes;
+use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_union};
+use crate::cluster::work::node_rows::ClusterReading;
+use crate::cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use crate::commands::checks::require_node;
-use crate::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::lessons::condition::SESSION_NAME_RULE;
-use crate::lessons::script::{Script, summarize_result};
-use crate::nodes::sql_result::SqlResult;
-use crate::nodes::topology::lab_identity_text;
-use crate::primaries::row_changes;
-use crate::work::ledger::{WriteIds, count, format_first_ids, ids_union};
-use crate::work::node_rows::ClusterReading;
-use crate::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::count_with_noun;
 use crate::{LabStage, Model, ModelMut, NodeName, Op, OpId};
 
-/// SQL for a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sql {
-    /// The node that runs it.
-    pub node: NodeName,
-    /// The persistent session that runs it; None for a connection of its own.
-    pub session: Option<NodeName>,
-    pub text: String,
-}
-
-impl From<Sql> for Command {
-    fn from(sql: Sql) -> Self {
-        C::Sql(sql).into()
-    }
-}
-
-impl fmt::Display for Sql {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let session = self
-            .session
-            .as_ref()
-            .map_or(String::new(), |session| format!(":{session}"));
-        write!(f, "sql {}{session} {}", self.node, self.text)
-    }
-}
-
-/// A command for the lab as a whole.
-#[derive(Clone, Debug, PartialEq)]
-pub enum LabCommand {
-    Heartbeat(bool),
-    Verify,
-    Reset,
-    Sql(Sql),
-}
-
-use LabCommand as C;
-
-spellings! {
-    LabCommand;
-    "heartbeat" "on | off" "the lab's small write every 100 ms that keeps standbys answering":
-        ["on"] => Heartbeat(true);
-        ["off"] => Heartbeat(false);
-    "verify" "" "read every node: which acknowledged writes are lost or stranded":
-        [] => Verify;
-    "reset" "" "restore the lab's initial state":
-        [] => Reset;
-    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by parse_sql_command:
-    display {
-        Self::Sql(sql) => ("{sql}"),
-    }
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        match self {
-            Self::Heartbeat(_) => CommandFacts {
-                scope: CommandScope::EachGroup,
-                ..CommandFacts::default()
-            },
-            Self::Verify => CommandFacts {
-                read_only: true,
-                scope: CommandScope::EachGroup,
-                ..CommandFacts::default()
-            },
-            Self::Reset => CommandFacts {
-                scope: CommandScope::Lab,
-                primary_effect: PrimaryEffect::Uncertain,
-                needs_engine: true,
-                needs_confirmation: true,
-                ..CommandFacts::default()
-            },
-            Self::Sql(sql) => CommandFacts {
-                observed_on: NodeScope::Named,
-                ..CommandFacts::naming_nodes(&[&sql.node])
-            },
-        }
-    }
-}
-
-impl Command {
-    /// The SQL that it runs.
-    pub fn sql(&self) -> Option<&Sql> {
-        if let Self::Lab(C::Sql(sql)) = self {
-            Some(sql)
-        } else {
-            None
-        }
-    }
-}
-
-fn parse_sql_command(args: &str) -> Result<C, ArgumentError> {
-    let (target, rest): (String, _) = ArgCursor(args).parse_next_word()?;
-    let (node, session) = match target.split_once(':') {
-        Some((node, session)) => {
-            let session = session.parse().map_err(|_| SESSION_NAME_RULE.to_owned())?;
-            (node, Some(session))
-        }
-        None => (target.as_str(), None),
-    };
-    let node = NodeName::parse_argument(node)?;
-    let (text, _) = rest.parse_remainder()?;
-    Ok(C::Sql(Sql { node, session, text }))
-}
-
-impl CommandHandler for C {
+impl CommandHandler for LabCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Heartbeat(on) if *on == model.heartbeat => {
@@ -261,7 +148,7 @@ fn advice_on_missing_rights(model: Model, origin: CommandOrigin) -> &'static str
     match model.shared.sql_rights(origin) {
         SqlRights::Superuser => "",
         // A lesson may show this error on purpose.
-        SqlRights::Lesson if model.shared.lesson().is_some_and(Script::expects_sql_error) => "",
+        SqlRights::Lesson if model.shared.expects_sql_error() => "",
         SqlRights::Lesson => "; a lesson's own SQL is never a superuser's: use `shell NODE psql -c ...`",
         SqlRights::Learner if has_consent => "; as in the student's copy, only the shell's psql is a superuser",
         SqlRights::Learner => "; in this lesson file, superuser SQL needs --allow-shell",

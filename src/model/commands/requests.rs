@@ -1,12 +1,12 @@
 //! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a
 //! command wrongly, the command waits for the next sample.
 
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::messages::Effect;
 use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
 use crate::commands::handler::{self, Started, ValidationResult};
-use crate::commands::{Command, CommandOrigin, heal};
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::Effect;
-use crate::lessons::script::Script;
+use crate::commands::heal;
+use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, Op, OpId};
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
@@ -113,7 +113,7 @@ pub fn start_admitted_command(
     let id = deferred_id.unwrap_or_else(|| model.shared.next_op_id());
 
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let is_retry = origin == CommandOrigin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
+    let is_retry = origin == CommandOrigin::Script && model.shared.is_retrying_statement();
     let entry = if is_retry {
         model.shared.journal.last_with(&command.to_string())
     } else {

@@ -1,101 +1,22 @@
 //! Base backups, restore points and restores. `model/restore` has their state.
 
-use crate::basics::text::format_bytes;
-use crate::commands::action::Action;
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{CommandOrigin, RestoreCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::restore::plan::{DiskSpace, RestoreAction};
+use crate::cluster::restore::target::RestoreRequest;
+use crate::cluster::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, messages};
 use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_none_in_progress, require_primary, require_running,
     require_unused_name,
 };
-use crate::commands::facts::{CommandFacts, NodeScope, ProcessEffect};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::nodes::sample::NodeState;
-use crate::restore::plan::{DiskSpace, RestoreAction};
-use crate::restore::target::{PointName, RestoreRequest};
-use crate::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, messages};
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::format_bytes;
 use crate::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 
-/// A command about base backups and the nodes that are restored from them.
-#[derive(Clone, Debug, PartialEq)]
-pub enum RestoreCommand {
-    Backup {
-        name: Option<BackupName>,
-        from: Option<NodeName>,
-    },
-    Point(PointName),
-    Restore(RestoreRequest),
-    Count(NodeName),
-}
-
-use RestoreCommand as C;
-
-spellings! {
-    RestoreCommand;
-    "backup" "[NAME] [from NODE]" "take a base backup with pg_basebackup, by default of the primary":
-        [] => Backup { name: None, from: None };
-        ["from" from] => Backup { name: None, from: Some(from) };
-        [name "from" from] => Backup { name: Some(name), from: Some(from) };
-        [name] => Backup { name: Some(name), from: None };
-    "restore-point" "NAME" "mark this moment in the primary's WAL, as a target for `restore`":
-        [name] => Point(name);
-    "restore" "NEW [from BACKUP] [to TARGET] [timeline N] [archive on]" "a new node from a backup and the archive; TARGET is latest, 30s ago, 00:41, a timestamp, an LSN, a restore point, before XID or before drop":
-        [(request..)] => Restore(request);
-    "count" "NODE" "count the acknowledged writes of a restored copy again: present, left out and missing":
-        [node] => Count(node);
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        match self {
-            Self::Backup { from, .. } => CommandFacts {
-                names: Vec::from_iter(from.clone()),
-                needs_engine: true,
-                validated_against: NodeScope::AllNodes,
-                ..CommandFacts::default()
-            },
-            Self::Point(_) => CommandFacts::default(),
-            Self::Restore(request) => CommandFacts {
-                names: Vec::new(),
-                creates: Some(request.node.clone()),
-                ..CommandFacts::with_process_effect(ProcessEffect::Starts, &request.node)
-            },
-            Self::Count(node) => CommandFacts {
-                read_only: true,
-                ..CommandFacts::naming_nodes(&[node])
-            },
-        }
-    }
-
-    pub(crate) fn is_backup(command: &Command) -> bool {
-        matches!(command, Command::Restore(Self::Backup { .. }))
-    }
-
-    /// Whether `given` does what this one asks for. What this one leaves to a default, `given` may name.
-    pub(super) fn is_equivalent(&self, given: &Self) -> bool {
-        match (self, given) {
-            (
-                Self::Backup { name, from },
-                Self::Backup {
-                    name: other,
-                    from: source,
-                },
-            ) => (name.is_none() || name == other) && (from.is_none() || from == source),
-            (Self::Restore(wanted), Self::Restore(given)) if wanted.backup.is_none() => {
-                let without_backup = RestoreRequest {
-                    backup: None,
-                    ..given.clone()
-                };
-                *wanted == without_backup
-            }
-            _ => self == given,
-        }
-    }
-}
-
-impl CommandHandler for C {
+impl CommandHandler for RestoreCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         if model.group_name.is_some() {
             return Err("backups and restores need a lab with one primary".to_owned());
@@ -245,7 +166,7 @@ impl CommandHandler for C {
 }
 
 fn validate_backup(model: Model, name: Option<&BackupName>, from: Option<&NodeName>) -> ValidationResult {
-    require_none_in_progress(model, C::is_backup)?;
+    require_none_in_progress(model, RestoreCommand::is_backup)?;
     if let Some(name) = name.filter(|name| model.recovery.backup(name).is_some()) {
         return Err(format!("the backup {name} already exists; choose another name"));
     }
@@ -382,7 +303,7 @@ pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Co
         restore.promoted_to = timeline;
     }
 
-    C::Count(name.clone()).on_success(model, ended);
+    RestoreCommand::Count(name.clone()).on_success(model, ended);
 }
 
 pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Completed<'_>) -> (Tone, String) {
@@ -390,7 +311,7 @@ pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Com
         .node(name)
         .and_then(|node| model.restore_of(node)?.promoted_to)
         .unwrap_or_default();
-    let (tone, counts) = C::Count(name.clone()).describe_completion(model, ended);
+    let (tone, counts) = RestoreCommand::Count(name.clone()).describe_completion(model, ended);
     let counts = counts.split(". ").next().unwrap_or_default();
     (
         tone,

@@ -1,45 +1,16 @@
 //! The synchronous rule, and commits that wait for it. These commands act on the server that the clients write to.
 
-use crate::basics::terms::SyncState;
-use crate::basics::text::count_with_noun;
-use crate::commands::CommandOrigin;
-use crate::commands::action::Action;
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{CommandOrigin, RuleCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::network::links::LinkEnd;
+use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::require_primary;
-use crate::commands::facts::CommandFacts;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::{Effect, OpOutput};
-use crate::network::links::LinkEnd;
-use crate::replication::sync_rule::SyncRule;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::terms::SyncState;
+use crate::vocabulary::text::count_with_noun;
 use crate::{Model, ModelMut, NodeName, Op, OpId};
-
-/// A command about the synchronous rule.
-#[derive(Clone, Debug, PartialEq)]
-pub enum RuleCommand {
-    Sync(SyncRule),
-    Cancel,
-    Terminate,
-}
-
-spellings! {
-    RuleCommand;
-    "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload":
-        [(rule..)] => Sync(rule);
-    "cancel" "" "cancel the commits that wait for a standby (they stay committed on the primary)":
-        [] => Cancel;
-    "terminate" "" "end the sessions whose commits wait for a standby":
-        [] => Terminate;
-}
-
-impl RuleCommand {
-    pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts {
-            configures: matches!(self, Self::Sync(_)),
-            ..CommandFacts::default()
-        }
-    }
-}
 
 impl CommandHandler for RuleCommand {
     fn validate(&self, model: Model) -> ValidationResult {

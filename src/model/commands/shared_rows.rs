@@ -1,87 +1,21 @@
 //! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
-use crate::commands::CommandOrigin;
-use crate::commands::action::Action;
-use crate::commands::checks::require_idle_subscriptions;
-use crate::commands::facts::{CommandFacts, CommandScope};
-use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::subscriptions::subscribed_primaries;
-use crate::commands::syntax::spellings;
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::nodes::sql_result::SqlResult;
-use crate::nodes::topology::GroupName;
-use crate::primaries::shared_rows::{
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{CommandOrigin, SharedRowsCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::sql_result::SqlResult;
+use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::primaries::shared_rows::{
     ALL_TABLES, ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, OtherRowDifference, ReplicationPair,
 };
-use crate::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::commands::checks::require_idle_subscriptions;
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::subscriptions::subscribed_primaries;
+use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut};
 
-/// A command about the copies of two groups.
-#[derive(Clone, Debug, PartialEq)]
-pub enum SharedRowsCommand {
-    Conflict(ConflictKind, [GroupName; 2]),
-    Diff {
-        sides: [GroupName; 2],
-        table: Option<String>,
-    },
-    Resolve {
-        sides: [GroupName; 2],
-        keep: GroupName,
-        table: Option<String>,
-    },
-    Rehearse([GroupName; 2]),
-    Contend([GroupName; 2]),
-}
-
-use SharedRowsCommand as C;
-
-spellings! {
-    SharedRowsCommand;
-    "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row concurrently, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
-        [kind a b] => Conflict(kind, [a, b]);
-    "diff" "GROUP GROUP [TABLE,... | all]" "wait for in-flight writes, then compare replab.items of two groups, the tables you name, or all published tables":
-        [a b] => Diff { sides: [a, b], table: None };
-        [a b table] => Diff { sides: [a, b], table: Some(table) };
-    "contend" "GROUP GROUP" "let two groups change the same rows for two seconds, and count the changes that are lost":
-        [a b] => Contend([a, b]);
-    "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
-        [a b] => Rehearse([a, b]);
-    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows":
-        [a b "keep" keep] if [&a, &b].contains(&&keep), "the group to keep is one of the two that are compared" => Resolve { sides: [a, b], keep, table: None };
-        [a b "keep" keep table] if [&a, &b].contains(&&keep), "the group to keep is one of the two that are compared" => Resolve { sides: [a, b], keep, table: Some(table) };
-}
-
-impl C {
-    /// The groups that it names.
-    pub fn named_groups(&self) -> &[GroupName; 2] {
-        match self {
-            Self::Conflict(_, sides)
-            | Self::Diff { sides, .. }
-            | Self::Resolve { sides, .. }
-            | Self::Rehearse(sides)
-            | Self::Contend(sides) => sides,
-        }
-    }
-
-    /// Whether another command does the same: a comparison and a repair have no direction.
-    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        let [a, b] = other.named_groups().clone();
-        let reversed = match other {
-            Self::Diff { table, .. } => Self::Diff {
-                sides: [b, a],
-                table: table.clone(),
-            },
-            Self::Resolve { keep, table, .. } => Self::Resolve {
-                sides: [b, a],
-                keep: keep.clone(),
-                table: table.clone(),
-            },
-            Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => other.clone(),
-        };
-        self == other || *self == reversed
-    }
-
+impl SharedRowsCommand {
     /// The table whose rows it is about.
     pub fn table_name(&self) -> &str {
         let named = match self {
@@ -93,21 +27,9 @@ impl C {
             named => named.unwrap_or(ITEMS),
         }
     }
-
-    pub(super) fn facts(&self) -> CommandFacts {
-        let read_only = matches!(self, Self::Diff { .. });
-        let needs_confirmation = matches!(self, Self::Resolve { .. });
-        CommandFacts {
-            scope: CommandScope::Lab,
-            read_only,
-            needs_confirmation,
-            uses_subscriptions: true,
-            ..CommandFacts::default()
-        }
-    }
 }
 
-impl CommandHandler for C {
+impl CommandHandler for SharedRowsCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         require_idle_subscriptions(model)?;
         let [a, b] = self.named_groups();

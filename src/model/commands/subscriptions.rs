@@ -1,84 +1,17 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
-use crate::commands::CommandOrigin;
-use crate::commands::action::{Action, SqlRights};
+use crate::cluster::command::action::{Action, SqlRights};
+use crate::cluster::command::{CommandOrigin, SubscriptionCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::topology::{GroupName, Subscription};
+use crate::cluster::primaries::shared_rows::ConflictPolicy;
+use crate::cluster::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
 use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
-use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::nodes::topology::{GroupName, Subscription};
-use crate::primaries::shared_rows::ConflictPolicy;
-use crate::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
+use crate::vocabulary::journal::Tone;
 use crate::{Lsn, Model, ModelMut, NodeName};
 
-#[derive(Clone, Debug, PartialEq)]
-pub enum SubscriptionCommand {
-    Reconnect,
-    Skip {
-        from: GroupName,
-        to: GroupName,
-    },
-    ConflictPolicy(ConflictPolicy),
-    Join {
-        sides: [GroupName; 2],
-        one_way: bool,
-        forwards: bool,
-    },
-    Leave(GroupName),
-    Ddl(String),
-    DisableOnError(bool),
-}
-
-use SubscriptionCommand as C;
-
-spellings! {
-    SubscriptionCommand;
-    "reconnect" "" "connect a group's subscriptions to its current primary":
-        [] => Reconnect;
-    "skip" "FROM TO" "let TO skip the whole transaction of FROM that TO can't apply":
-        [from to] => Skip { from, to };
-    "join" "GROUP GROUP [one-way] [origin any]" "subscribe two groups to each other's new writes; one-way: only the second subscribes; origin any: forwarded writes, too":
-        [a b] => Join { sides: [a, b], one_way: false, forwards: false };
-        [a b "one-way"] => Join { sides: [a, b], one_way: true, forwards: false };
-        [a b "origin" "any"] => Join { sides: [a, b], one_way: false, forwards: true };
-        [a b "one-way" "origin" "any"] => Join { sides: [a, b], one_way: true, forwards: true };
-    "leave" "GROUP" "drop all subscriptions from and to a group":
-        [group] => Leave(group);
-    "ddl" "SQL" "run DDL on the primaries of all groups; they commit it only if it gives the same definitions and rows on each":
-        [(text..)] => Ddl(text);
-    "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
-        ["on"] => DisableOnError(true);
-        ["off"] => DisableOnError(false);
-    "conflict-policy" "last-writer | first-writer | owners | off" "resolve conflicts in replab.items with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
-        [(policy..)] => ConflictPolicy(policy);
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        match self {
-            Self::Reconnect => CommandFacts {
-                validated_against: NodeScope::AllNodes,
-                uses_subscriptions: true,
-                ..CommandFacts::default()
-            },
-            Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => CommandFacts {
-                scope: CommandScope::Lab,
-                uses_subscriptions: true,
-                ..CommandFacts::default()
-            },
-            Self::Leave(_) | Self::Skip { .. } => CommandFacts {
-                scope: CommandScope::Lab,
-                needs_confirmation: true,
-                uses_subscriptions: true,
-                ..CommandFacts::default()
-            },
-        }
-    }
-}
-
-impl CommandHandler for C {
+impl CommandHandler for SubscriptionCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         require_idle_subscriptions(model)?;
         match self {
@@ -267,7 +200,7 @@ impl CommandHandler for C {
     }
 }
 
-impl C {
+impl SubscriptionCommand {
     fn validate_join(&self, model: Model) -> ValidationResult {
         // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for
         // ever.
@@ -426,38 +359,6 @@ fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
         .get(group)
         .cloned()
         .ok_or_else(|| format!("{group} has no primary"))
-}
-
-impl Model<'_> {
-    /// The subscriptions from and to this group, between the servers that are primaries now.
-    pub(crate) fn resolved_subscriptions(self) -> Vec<ResolvedSubscription> {
-        let Some(group) = self.group_name.as_ref() else {
-            return Vec::new();
-        };
-
-        let subscription = |status: &SubscriptionStatus| {
-            let plan = self
-                .shared
-                .subscriptions
-                .iter()
-                .find(|plan| plan.name() == status.name())?
-                .clone();
-            let publisher = self.shared.primaries.get(&plan.from)?.clone();
-            let subscriber = self.shared.primaries.get(&plan.to)?.clone();
-            Some(ResolvedSubscription {
-                plan,
-                publisher,
-                subscriber,
-            })
-        };
-
-        self.shared
-            .subscription_status
-            .iter()
-            .filter(|status| [&status.from, &status.to].contains(&group))
-            .filter_map(subscription)
-            .collect()
-    }
 }
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.

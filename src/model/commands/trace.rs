@@ -1,42 +1,16 @@
 //! `trace`: commits one transaction, and records its messages.
 
-use crate::commands::action::Action;
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{Command, CommandOrigin, TraceCommand};
+use crate::cluster::network::links::{DirectionFaults, LinkEnd};
+use crate::cluster::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
 use crate::commands::checks::{require_no_handover, require_primary};
-use crate::commands::facts::CommandFacts;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::{Actor, Tone};
-use crate::network::links::{DirectionFaults, LinkEnd};
-use crate::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
+use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, NodeName};
 
 /// How many traces are kept: the last two can be compared.
 const KEPT_TRACES: usize = 2;
-
-/// Traces one commit on the server that the clients write to, with their `synchronous_commit`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TraceCommand {
-    Commit,
-}
-
-spellings! {
-    TraceCommand;
-    "trace" "" "commit one transaction and draw its sequence diagram: the WAL, each standby's replies and the answer, with measured times":
-        [] => Commit;
-}
-
-impl TraceCommand {
-    /// The transaction changes no table, so it only observes the lab.
-    #[expect(clippy::unused_self, reason = "every family has this method")]
-    pub(super) fn facts(self) -> CommandFacts {
-        CommandFacts {
-            traces: true,
-            read_only: true,
-            ..CommandFacts::default()
-        }
-    }
-}
 
 impl CommandHandler for TraceCommand {
     fn validate(&self, model: Model) -> ValidationResult {

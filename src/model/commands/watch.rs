@@ -2,49 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::basics::text::joined;
-use crate::commands::CommandOrigin;
-use crate::commands::action::Action;
-use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{CommandOrigin, WatchCommand};
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::watch::Watch;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::lab::journal::Tone;
-use crate::lab::messages::{Effect, OpOutput};
-use crate::nodes::watch::Watch;
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::joined;
 use crate::{Model, ModelMut};
-
-/// A query that works in every lab: the newest write of each client.
-pub const WATCH_EXAMPLE: &str = "SELECT client, max(seq) FROM replab.writes GROUP BY 1 ORDER BY 1";
 
 /// The first words of statements that return rows. This check is for a clear message: the read-only transaction is what
 /// prevents writes.
 const QUERY_KEYWORDS: [&str; 6] = ["SELECT", "TABLE", "WITH", "VALUES", "SHOW", "EXPLAIN"];
-
-/// Starts or ends the watch. A lab has one watched query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WatchCommand {
-    Off,
-    Query(String),
-}
-
-spellings! {
-    WatchCommand;
-    "watch" "SQL | off" "show a query's rows on every server side by side, live, with differences marked; it runs read-only":
-        ["off"] => Off;
-        [(query..)] => Query(query);
-}
-
-impl WatchCommand {
-    #[expect(clippy::unused_self, reason = "every family has this method")]
-    pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts {
-            changes_watch: true,
-            read_only: true,
-            scope: CommandScope::Lab,
-            ..CommandFacts::default()
-        }
-    }
-}
 
 impl CommandHandler for WatchCommand {
     fn validate(&self, _: Model) -> ValidationResult {

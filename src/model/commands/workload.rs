@@ -1,89 +1,15 @@
 //! Clients that write and read. Their commands complete immediately: clients accept a new plan at any time.
 
-use serde::{Deserialize, Serialize};
-
-use crate::basics::terms::CommitLevel;
-use crate::basics::text::{count_with_noun, format_bytes};
+use crate::cluster::command::{CommandOrigin, Rate, WorkloadCommand};
+use crate::cluster::messages::Effect;
+use crate::cluster::work::readers::{ReadRoute, ReaderPlan};
 use crate::commands::checks::{require_member, require_nodes};
-use crate::commands::facts::CommandFacts;
 use crate::commands::handler::{CommandHandler, Started, ValidationResult};
-use crate::commands::syntax::spellings;
-use crate::commands::{CommandOrigin, region};
-use crate::lab::messages::Effect;
-use crate::primaries::row_changes::WriteMix;
-use crate::work::readers::{ReadRoute, ReaderPlan};
+use crate::commands::region;
+use crate::vocabulary::text::{count_with_noun, format_bytes};
 use crate::{Model, ModelMut, Node, NodeName};
 
-/// How fast the clients try to write.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Rate {
-    /// Writes per second, over all clients.
-    PerSecond(u32),
-    /// As fast as commits return.
-    Max,
-}
-
-/// A command for the clients.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WorkloadCommand {
-    Commit(CommitLevel),
-    Clients(u32),
-    Rate(Rate),
-    Pause,
-    Resume,
-    Write(u32),
-    Target(Option<NodeName>),
-    Mix(Option<WriteMix>),
-    Readers(Option<ReaderPlan>),
-}
-
-use WorkloadCommand as C;
-
-/// How many writes a burst or a second may have.
-const WRITES: std::ops::RangeInclusive<u32> = 1..=1_000_000;
-
-spellings! {
-    WorkloadCommand;
-    "commit" "off | local | remote_write | on | remote_apply" "set synchronous_commit of the writer":
-        [(level..)] => Commit(level);
-    "clients" "N" "set the number of writing clients (0 to 64)":
-        [n] if n <= 64, "there can be 64 clients at most" => Clients(n);
-    "rate" "N | max" "set the total writes per second; max: unthrottled":
-        ["max"] => Rate(Rate::Max);
-        [n] if WRITES.contains(&n), "the rate is from 1 to 1000000; `pause` stops the writer" => Rate(Rate::PerSecond(n));
-    "pause" "" "pause the writer once its in-flight writes finish":
-        [] => Pause;
-    "resume" "" "resume the writer":
-        [] => Resume;
-    "write" "[N]" "one write now, or a burst of N":
-        [] => Write(1);
-        [n] if WRITES.contains(&n), "a burst has 1 to 1000000 writes" => Write(n);
-    "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100":
-        ["off"] => Mix(None);
-        [(mix..)] => Mix(Some(mix));
-    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in REGION] | off" "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in REGION: the clients are there":
-        ["off"] => Readers(None);
-        [(plan..)] => Readers(Some(plan));
-    "target" "primary | NODE" "the writer follows the primary, or stays on one node":
-        ["primary"] => Target(None);
-        [node] => Target(Some(node));
-}
-
-impl C {
-    pub(super) fn facts(&self) -> CommandFacts {
-        if let Self::Target(Some(node)) = self {
-            return CommandFacts::naming_nodes(&[node]);
-        }
-        if let Self::Readers(Some(plan)) = self
-            && let ReadRoute::Node(node) = &plan.route
-        {
-            return CommandFacts::naming_nodes(&[node]);
-        }
-        CommandFacts::default()
-    }
-}
-
-impl CommandHandler for C {
+impl CommandHandler for WorkloadCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         if let Self::Readers(Some(plan)) = self
             && let Some(region) = &plan.region
@@ -154,7 +80,7 @@ fn require_disk_space(model: Model) -> ValidationResult {
     ))
 }
 
-fn describe_command(model: Model, command: &C) -> String {
+fn describe_command(model: Model, command: &WorkloadCommand) -> String {
     let plan = &model.writer.plan;
     let rate = match plan.rate {
         Rate::Max => "unthrottled".to_owned(),
@@ -163,11 +89,15 @@ fn describe_command(model: Model, command: &C) -> String {
     let target_node = plan.target.as_ref().and_then(|name| model.node(name));
 
     match command {
-        C::Commit(level) => format!("{command}: new commits of the writer use synchronous_commit = {level}"),
-        C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
-        C::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
-        C::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
-        C::Write(_) if !target_node.is_some_and(Node::is_responding) => {
+        WorkloadCommand::Commit(level) => {
+            format!("{command}: new commits of the writer use synchronous_commit = {level}")
+        }
+        WorkloadCommand::Clients(_) | WorkloadCommand::Rate(_) => {
+            format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client"))
+        }
+        WorkloadCommand::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
+        WorkloadCommand::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
+        WorkloadCommand::Write(_) if !target_node.is_some_and(Node::is_responding) => {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);
             let or_another = if model.writer.follows {
                 " or another primary"
@@ -176,16 +106,16 @@ fn describe_command(model: Model, command: &C) -> String {
             };
             format!("{command}: {target} does not answer; the writes wait until {target}{or_another} takes them")
         }
-        C::Write(_) => command.to_string(),
-        C::Mix(None) => "mix off: every write inserts a row and changes no shared row".to_owned(),
-        C::Mix(Some(mix)) => {
+        WorkloadCommand::Write(_) => command.to_string(),
+        WorkloadCommand::Mix(None) => "mix off: every write inserts a row and changes no shared row".to_owned(),
+        WorkloadCommand::Mix(Some(mix)) => {
             let changes = mix.updates + mix.deletes;
             format!("{command}: every write inserts a row. {changes} of 100 also change, delete or add a shared row")
         }
-        C::Readers(None) => "readers off: no client reads any more".to_owned(),
-        C::Readers(Some(plan)) => format!("{command}: {}", describe_readers(plan)),
-        C::Target(None) => "target primary: the writer follows the primary".to_owned(),
-        C::Target(Some(n)) => format!("target {n}: the writer stays on {n}, whatever happens"),
+        WorkloadCommand::Readers(None) => "readers off: no client reads any more".to_owned(),
+        WorkloadCommand::Readers(Some(plan)) => format!("{command}: {}", describe_readers(plan)),
+        WorkloadCommand::Target(None) => "target primary: the writer follows the primary".to_owned(),
+        WorkloadCommand::Target(Some(n)) => format!("target {n}: the writer stays on {n}, whatever happens"),
     }
 }
 

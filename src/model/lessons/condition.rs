@@ -13,13 +13,12 @@ mod words;
 
 pub use metric::Metric;
 pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
-pub use words::SESSION_NAME_RULE;
 pub(super) use words::format_log_line;
 
-use crate::basics::aliases::{spelling_for_recordings, with_alias_resolved};
-use crate::basics::units;
-pub use crate::basics::units::Dimension;
-use crate::nodes::topology::GroupName;
+use crate::cluster::nodes::topology::GroupName;
+use crate::vocabulary::aliases::{spelling_for_recordings, with_alias_resolved};
+use crate::vocabulary::units;
+pub use crate::vocabulary::units::Dimension;
 use crate::{Model, NodeName};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,7 +312,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::nodes::sample::NodeState;
+    use crate::cluster::nodes::sample::NodeState;
     use crate::{Group, Lab, Node};
 
     #[test]
@@ -323,16 +322,18 @@ mod tests {
             ..Group::default()
         });
         model.groups[0].nodes[0].state = NodeState::Frozen;
-        let line = crate::nodes::sample::LogLine::new("LOG", "it forked off");
+        let line = crate::cluster::nodes::sample::LogLine::new("LOG", "it forked off");
         model.groups[0].nodes[0].logs.push_back(crate::LogEntry {
             at: crate::Stamp(1),
             line,
         });
-        model.groups[0].ledger.record_attempts(&[crate::work::ledger::IdRange {
-            client: 1,
-            first: 1,
-            last: 5,
-        }]);
+        model.groups[0]
+            .ledger
+            .record_attempts(&[crate::cluster::work::ledger::IdRange {
+                client: 1,
+                first: 1,
+                last: 5,
+            }]);
 
         for (text, holds) in [
             ("state(s1) = frozen", true),

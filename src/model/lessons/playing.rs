@@ -18,10 +18,10 @@ pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
 pub use your_turn::{on_shell_opened, on_user_command};
 
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::Effect;
+use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
 use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
+use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::basics::text::toml_file_stem;
-use crate::commands::{Command, CompareCommand};
+use crate::cluster::command::{Command, CompareCommand};
+use crate::cluster::nodes::topology::Topology;
+use crate::cluster::work::comparison::ComparisonSubject;
 use crate::lessons::condition::Condition;
-use crate::nodes::topology::Topology;
-use crate::work::comparison::ComparisonSubject;
+use crate::vocabulary::text::toml_file_stem;
 use crate::{NodeName, OpId, Stamp};
 
 mod feedback;
@@ -29,7 +29,7 @@ pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
 pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
-pub use query::{ExpectedResult, LessonQuery, summarize_result};
+pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};

@@ -1,9 +1,9 @@
 //! Samples a server's archiver, and lists the store through a server.
 
-use replab_model::archive::ArchiveMode;
-use replab_model::archive::archiver::{ArchiverSample, CommandKind};
-use replab_model::archive::listing::{StoreListing, StoredBackup};
-use replab_model::archive::segment::{SEGMENT_BYTES, Segment};
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
+use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
+use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
 use replab_model::escape_control_chars;
 use tokio_postgres::Row;
 

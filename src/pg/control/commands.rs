@@ -3,13 +3,12 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use replab_model::nodes::standby_settings::AT_LEAST;
-use replab_model::work::ledger::WriteIds;
-use replab_model::work::node_rows::NodeReading;
+use replab_model::cluster::nodes::standby_settings::AT_LEAST;
+use replab_model::cluster::work::ledger::WriteIds;
+use replab_model::cluster::work::node_rows::NodeReading;
 use replab_model::{Lsn, escape_control_chars};
 
-use crate::conf::RECOVERY_TARGETS;
-use crate::conf::Setting;
+use crate::conf::{RECOVERY_TARGETS, Setting};
 use crate::control::sample::query_server_identity;
 use crate::control::session::{ControlSession, ServerIdentity};
 use crate::control::setup::parse_history_line;

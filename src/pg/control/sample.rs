@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use replab_model::basics::units::{self, Units};
-use replab_model::nodes::sample::{
+use replab_model::cluster::nodes::sample::{
     LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
-use replab_model::nodes::setup::{SampledSubscription, Setup};
-use replab_model::nodes::standby_settings::AT_LEAST;
+use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
+use replab_model::cluster::nodes::standby_settings::AT_LEAST;
+use replab_model::vocabulary::units::{self, Units};
 use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use replab_model::archive::ArchiveMode;
-use replab_model::nodes::recovery::RecoveryTarget;
-use replab_model::nodes::setup::{DataCopy, Source};
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::nodes::recovery::RecoveryTarget;
+use replab_model::cluster::nodes::setup::{DataCopy, Source};
 use replab_model::{Lsn, escape_control_chars, lock_ignoring_poison};
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};

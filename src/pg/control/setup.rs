@@ -1,7 +1,7 @@
 //! Reads the parts of a sample that say how a server is set up.
 
-use replab_model::nodes::recovery::RecoveryTarget;
-use replab_model::nodes::setup::{DataCopy, SampledSubscription, Source};
+use replab_model::cluster::nodes::recovery::RecoveryTarget;
+use replab_model::cluster::nodes::setup::{DataCopy, SampledSubscription, Source};
 use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
 

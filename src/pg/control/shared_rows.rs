@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::primaries::row_changes::WriterChanges;
+use replab_model::cluster::primaries::row_changes::WriterChanges;
 use replab_model::{NodeName, escape_control_chars};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::{Error, Row};

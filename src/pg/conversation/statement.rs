@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
 use replab_exam::{WireEvent, hash};
-use replab_model::basics::text::{clip_chars, joined};
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::text::{clip_chars, joined};
 
 /// How many characters of a statement a report shows.
 const SHOWN_CHARS: usize = 90;

@@ -2,9 +2,9 @@
 //! derived from.
 
 use replab_model::NodeName;
-use replab_model::lab::groups::CLIENTS_PER_GROUP;
-use replab_model::primaries::row_changes::WriteMix;
-use replab_model::primaries::shared_rows::{ConflictPolicy, SharedRow};
+use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::cluster::primaries::shared_rows::{ConflictPolicy, SharedRow};
+use replab_model::cluster::state::lab::CLIENTS_PER_GROUP;
 
 use crate::quote::literal;
 

@@ -3,10 +3,10 @@
 use std::fmt;
 
 use replab_model::NodeName;
-use replab_model::commands::{Rate, RejoinMethod};
-use replab_model::failover::detector::AutoFailover;
-use replab_model::network::links::{LinkFaultKind, LinkSelector};
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::command::{Rate, RejoinMethod};
+use replab_model::cluster::failover::detector::AutoFailover;
+use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
+use replab_model::cluster::replication::sync_rule::SyncRule;
 use serde::Deserialize;
 
 #[derive(Deserialize)]

@@ -10,7 +10,7 @@ use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
 use jiff::Timestamp;
 use replab_model::NodeName;
-use replab_model::nodes::sample::LogLine;
+use replab_model::cluster::nodes::sample::LogLine;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use tokio::time::{Instant, sleep_until};
 
 use super::DockerRuntime;

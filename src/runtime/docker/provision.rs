@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 
 use super::archive::{self, TarArchive};
 use super::container::Container;

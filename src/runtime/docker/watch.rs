@@ -9,7 +9,7 @@ use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::{Stream, StreamExt, stream};
 use jiff::Timestamp;
 use replab_model::NodeName;
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::confine::SERVER_LIMITS;

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::basics::text::{escape_each_line, shell_quote};
-use replab_model::patroni::log::fatal_error_in;
-use replab_model::patroni::{Service, ServiceState};
+use replab_model::cluster::patroni::log::fatal_error_in;
+use replab_model::cluster::patroni::{Service, ServiceState};
+use replab_model::vocabulary::text::{escape_each_line, shell_quote};
 use replab_pg::secret::Secret;
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process_group};

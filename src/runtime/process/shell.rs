@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pty_process::{OwnedWritePty, Pty, Size};
-use replab_model::basics::text::shell_quote;
+use replab_model::vocabulary::text::shell_quote;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin};
 use tokio::sync::mpsc;

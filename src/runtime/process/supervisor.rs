@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use rustix::fs::OFlags;
 use tokio::process::Child;
 use tokio::sync::watch;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use replab_model::basics::text::toml_file_stem;
-use replab_model::commands::closest_spelling;
+use replab_model::cluster::command::closest_spelling;
+use replab_model::vocabulary::text::toml_file_stem;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{COURSE_FILE, Course, CourseLesson, file_names_in, has_toml_extension, leading_number, lesson_files_in};

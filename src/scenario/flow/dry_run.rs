@@ -4,21 +4,23 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::commands::action::Action;
-use replab_model::commands::{
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::command::{
     ArchiveAction, Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql,
 };
-use replab_model::failover::detector::AutoFailover;
-use replab_model::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::lab::journal::Journal;
-use replab_model::lab::messages::{Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform};
-use replab_model::lab::routing;
+use replab_model::cluster::failover::detector::AutoFailover;
+use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::messages::{
+    Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform,
+};
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::restore::plan::RestoreAction;
+use replab_model::cluster::restore::target::Target;
+use replab_model::cluster::work::ledger::WriteIds;
+use replab_model::commands::routing;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::sample::{NodeState, Role, Sample};
-use replab_model::nodes::topology::Topology;
-use replab_model::restore::plan::RestoreAction;
-use replab_model::restore::target::Target;
-use replab_model::work::ledger::WriteIds;
+use replab_model::vocabulary::journal::Journal;
 use replab_model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.

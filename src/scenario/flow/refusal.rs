@@ -1,10 +1,10 @@
 //! Asks the lab's own validation whether it refuses a command, however the steps before it turn out.
 
+use replab_model::cluster::command::{Command, CommandFacts, NodeScope};
+use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
+use replab_model::cluster::nodes::sample::{NodeState, Role, SenderRow};
+use replab_model::cluster::nodes::standby_settings::Shortfall;
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::{Command, CommandFacts, NodeScope};
-use replab_model::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
-use replab_model::nodes::sample::{NodeState, Role, SenderRow};
-use replab_model::nodes::standby_settings::Shortfall;
 use replab_model::{Lab, Node, NodeName};
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};

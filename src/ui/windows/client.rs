@@ -5,15 +5,15 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::work::client_log::Exchange;
-use replab_model::work::ledger::Ack;
+use replab_model::cluster::work::client_log::Exchange;
+use replab_model::cluster::work::ledger::Ack;
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::try_scroll_from_bottom;
-use crate::{metrics, prose};
 
 #[derive(Debug, Default)]
 pub struct ClientWindow {

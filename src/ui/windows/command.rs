@@ -5,11 +5,11 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::Span;
 use replab_model::Model;
+use replab_model::cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::{Command, ParseCommandError, WATCH_EXAMPLE};
 
-use crate::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
-use crate::prose;
+use crate::input::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, Cell, draw_window_frame};

@@ -4,10 +4,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Model;
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
 use replab_model::commands::admit::check_admission;
 
-use crate::keys::Key;
+use crate::input::keys::Key;
 use crate::view::{View, WindowOutcome};
 use crate::widgets::{self, Cell};
 use crate::windows::cursor::{move_list_cursor, wrapped_index};

@@ -4,15 +4,15 @@
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::messages::Playback;
+use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
-use replab_model::lab::messages::Playback;
 use replab_model::lessons::script::Script;
-use replab_model::patroni::CANNOT_BE_KEPT;
 use replab_model::{LabStage, Model};
 
-use crate::keys::{Intent, Key, QuitMode};
-use crate::prose;
+use crate::input::keys::{Intent, Key, QuitMode};
+use crate::text::prose;
 use crate::view::{Panel, View, Window, WindowOutcome};
 use crate::widgets::{self, badge, draw_window_frame};
 use crate::windows::cursor::wrapped_index;

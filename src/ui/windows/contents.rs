@@ -7,14 +7,14 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::lab::messages::Playback;
+use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::{Script, Step, StepKind};
 
-use crate::keys::{Intent, Key};
+use crate::input::keys::{Intent, Key};
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, Cell, draw_window_frame};
-use crate::{metrics, prose};
 
 enum ContentsRow<'a> {
     Chapter(usize, &'a str),

@@ -2,7 +2,7 @@
 
 use replab_model::{Model, NodeName};
 
-use crate::keys::Key;
+use crate::input::keys::Key;
 
 /// Scrolls a text that begins at the top of its window; `first_line` is the first line shown.
 pub(super) fn scroll_from_top(first_line: &mut usize, key: Key) {

@@ -4,13 +4,13 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::commands::NodeCommand;
+use replab_model::cluster::command::NodeCommand;
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::commands::admit::check_admission;
-use replab_model::nodes::sql_result::SqlResult;
 use replab_model::{Model, NodeName};
 
-use crate::keys::{Intent, Key};
-use crate::prose;
+use crate::input::keys::{Intent, Key};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};

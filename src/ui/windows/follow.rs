@@ -1,13 +1,12 @@
 //! The choice of a standby's upstream.
 
 use ratatui::buffer::Buffer;
-use replab_model::commands::MemberCommand;
+use replab_model::cluster::command::MemberCommand;
 use replab_model::{Model, Node, NodeName};
 
-use crate::keys::Key;
-use crate::node_badge;
+use crate::input::keys::Key;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
-use crate::widgets::{self, Cell, draw_window_frame};
+use crate::widgets::{self, Cell, draw_window_frame, node_badge};
 use crate::windows::cursor::move_list_cursor;
 
 #[derive(Debug)]

@@ -6,19 +6,19 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::commands::{CommandSpec, all_command_specs};
+use replab_model::cluster::command::{CommandSpec, all_command_specs};
 
-use crate::bindings::binding::KeyBinding;
-use crate::bindings::next_steps::next_steps;
-use crate::glossary::{self, Term};
-use crate::keys::Key;
+use crate::input::bindings::binding::KeyBinding;
+use crate::input::bindings::next_steps::next_steps;
+use crate::input::keys::Key;
 use crate::past::{PAST, usable_keys};
+use crate::text::glossary::{self, Term};
+use crate::text::{markdown, prose};
 use crate::theme::Theme;
 use crate::view::{Past, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::scroll_from_top;
 use crate::windows::input_line::InputLine;
-use crate::{markdown, prose};
 
 /// The keys of the start screen.
 const START_KEYS: [(&str, &str); 4] = [

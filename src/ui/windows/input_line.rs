@@ -6,9 +6,10 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Span;
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::text::prose;
 use crate::theme::Theme;
-use crate::{prose, widgets};
+use crate::widgets;
 
 /// A line of text being typed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,14 +2,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
-use replab_model::commands::{Command, LinkCommand};
-use replab_model::network::links::{
+use replab_model::cluster::command::{Command, LinkCommand};
+use replab_model::cluster::network::links::{
     DirectionTraffic, LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector, Traffic,
 };
 use replab_model::{Model, NodeName};
 
-use crate::keys::Key;
-use crate::metrics;
+use crate::input::keys::Key;
+use crate::text::metrics;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};

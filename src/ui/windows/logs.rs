@@ -6,13 +6,13 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::{LogEntry, Model, NodeName};
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{node_at_offset, try_scroll_from_bottom};
 use crate::windows::input_line::InputLine;
-use crate::{metrics, prose};
 
 #[derive(Debug)]
 pub struct LogsWindow {

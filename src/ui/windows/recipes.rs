@@ -4,9 +4,9 @@ use ratatui::buffer::Buffer;
 use replab_model::Model;
 use replab_scenario::recipes::{Recipe, related_recipes};
 
-use crate::bindings::actions::running_lesson;
-use crate::keys::Key;
-use crate::markdown;
+use crate::input::bindings::actions::running_lesson;
+use crate::input::keys::Key;
+use crate::text::markdown;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{scroll_from_top, wrapped_index};

@@ -6,15 +6,16 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::commands::RuleCommand;
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::command::RuleCommand;
+use replab_model::cluster::replication::sync_rule::SyncRule;
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::panels::rule_text;
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::move_list_cursor;
-use crate::{prose, rule_text};
 
 /// The cursor's lines: the kind, the number, and from there on the names.
 const KIND_LINE: usize = 0;

@@ -9,9 +9,9 @@ use ratatui::text::Line;
 use replab_model::Model;
 
 use crate::class::ClassStatus;
-use crate::keys::{Intent, Key};
-use crate::large_text::{LETTER, draw_large_letters};
-use crate::prose;
+use crate::input::keys::{Intent, Key};
+use crate::text::large_text::{LETTER, draw_large_letters};
+use crate::text::prose;
 use crate::theme::Glyphs;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame, skip_top_rows};

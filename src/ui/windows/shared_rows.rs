@@ -2,11 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use replab_model::Model;
-use replab_model::commands::{SharedRowsCommand, SubscriptionCommand};
-use replab_model::nodes::topology::GroupName;
-use replab_model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
+use replab_model::cluster::command::{SharedRowsCommand, SubscriptionCommand};
+use replab_model::cluster::nodes::topology::GroupName;
+use replab_model::cluster::primaries::shared_rows::{ConflictKind, ConflictPolicy};
 
-use crate::keys::Key;
+use crate::input::keys::Key;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::draw_window_frame;
 use crate::windows::command_list::{CommandChoice, CommandList};

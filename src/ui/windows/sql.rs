@@ -4,18 +4,18 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::commands::{Command, Sql};
+use replab_model::cluster::command::{Command, Sql};
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::lessons::script::Script;
-use replab_model::nodes::sql_result::SqlResult;
 use replab_model::{Model, NodeName};
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{node_at_offset, scroll_from_top};
 use crate::windows::input_line::InputLine;
-use crate::{metrics, prose};
 
 /// The greatest width of a column of the result.
 const WIDEST: usize = 48;

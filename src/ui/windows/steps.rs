@@ -3,14 +3,14 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::commands::steps::{format_as_shell_script, join_steps};
+use replab_model::vocabulary::steps::{format_as_shell_script, join_steps};
 use replab_model::{ExactStep, Model};
 
-use crate::keys::{Intent, Key};
+use crate::input::keys::{Intent, Key};
+use crate::text::{metrics, prose};
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::scroll_from_top;
-use crate::{metrics, prose};
 
 #[derive(Debug)]
 pub struct StepsWindow {

@@ -6,16 +6,16 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
 use replab_model::Model;
-use replab_model::basics::text::capitalize;
-use replab_model::primaries::row_changes;
-use replab_model::work::ledger::count;
-use replab_model::work::verdict::{Verdict, Verification};
+use replab_model::cluster::primaries::row_changes;
+use replab_model::cluster::work::ledger::count;
+use replab_model::cluster::work::verdict::{Verdict, Verification};
+use replab_model::vocabulary::text::capitalize;
 
-use crate::keys::Key;
+use crate::input::keys::Key;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
-use crate::{metrics, prose};
 
 /// The widths of the columns for a node's name and its numbers, on a wide and on a narrow screen.
 const WIDE: [u16; 4] = [18, 14, 14, 14];

@@ -3,17 +3,17 @@
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::causes::diagnosis::{Diagnosis, NodeStatus};
-use replab_model::commands::WhyCommand;
+use replab_model::cluster::command::WhyCommand;
 use replab_model::commands::admit::check_admission;
+use replab_model::diagnosis::explanation::{Diagnosis, NodeStatus};
 use replab_model::lessons::script::Script;
 
-use crate::keys::{Intent, Key};
+use crate::input::keys::{Intent, Key};
+use crate::text::{command_lines, prose};
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::scroll_from_top;
-use crate::{command_lines, prose};
 
 const MAX_WIDTH: u16 = 110;
 

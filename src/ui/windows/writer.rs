@@ -2,11 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use replab_model::Model;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::commands::{Command, Rate, WorkloadCommand};
+use replab_model::cluster::command::{Command, Rate, WorkloadCommand};
+use replab_model::vocabulary::terms::CommitLevel;
 
-use crate::keys::Key;
-use crate::metrics;
+use crate::input::keys::Key;
+use crate::text::metrics;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, Cell, draw_window_frame};
 use crate::windows::cursor::move_list_cursor;

@@ -1,6 +1,6 @@
 //! A learner who plays a lesson at 80x24, and types into the shell pane exactly the commands that the screen shows.
 
-use replab_model::commands::ShellLine;
+use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Step, StepKind};
 
 use super::shell_pane::LEAVE;

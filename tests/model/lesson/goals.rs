@@ -1,13 +1,12 @@
 //! Steps and goals that are recognised by their effect.
 
-use replab_model::commands::Command;
-use replab_model::commands::action::Action;
-use replab_model::commands::action::SqlRights;
-use replab_model::failover::handover::Timeline;
-use replab_model::lab::messages::{Msg, OpOutput, Playback};
-use replab_model::nodes::sample::NodeState;
-use replab_model::nodes::sql_result::SqlResult;
-use replab_model::work::verdict::Verification;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::command::action::{Action, SqlRights};
+use replab_model::cluster::failover::handover::Timeline;
+use replab_model::cluster::messages::{Msg, OpOutput, Playback};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::work::verdict::Verification;
 use replab_scenario::{Consent, Edition};
 
 use super::{Lab, name, rows};

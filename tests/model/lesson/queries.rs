@@ -1,12 +1,11 @@
 //! Steps with SQL, sessions, and commands that hang.
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::commands::action::SqlRights;
-use replab_model::commands::{CommandOrigin, PowerAction, Sql};
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::nodes::sql_result::{SessionState, SqlResult};
+use replab_model::cluster::command::action::{Action, SqlRights};
+use replab_model::cluster::command::{CommandOrigin, PowerAction, Sql};
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
+use replab_model::vocabulary::ids::OpId;
 
 use super::{Lab, name, rows};
 
@@ -68,7 +67,7 @@ fn timeout_includes_the_node_log() {
         "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n",
         false,
     );
-    let line = replab_model::nodes::sample::LogLine::new("LOG", "checkpoint starting");
+    let line = replab_model::cluster::nodes::sample::LogLine::new("LOG", "checkpoint starting");
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::Log(vec![line]),

@@ -1,8 +1,8 @@
 //! How long a text stays, and when it comes.
 
-use replab_model::lab::messages::{Msg, OpOutput, Playback};
+use replab_model::cluster::messages::{Msg, OpOutput, Playback};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::lessons::script::StepProgress;
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::{Stamp, update};
 
 use super::{Lab, name};

@@ -1,12 +1,12 @@
 //! Actions that the lesson leaves to the learner, and what happens when the learner does something else.
 
-use replab_model::commands::action::Action;
-use replab_model::commands::{Command, CommandOrigin, PowerAction};
-use replab_model::lab::journal::Tone;
-use replab_model::lab::messages::{Msg, OpOutput, Playback};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::command::{Command, CommandOrigin, PowerAction};
+use replab_model::cluster::messages::{Msg, OpOutput, Playback};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::work::verdict::Verification;
 use replab_model::lessons::script::StepProgress;
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::work::verdict::Verification;
+use replab_model::vocabulary::journal::Tone;
 
 use super::{Lab, name};
 

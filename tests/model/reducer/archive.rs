@@ -1,13 +1,13 @@
 //! The archive, from samples and listings alone: holes, how far a restore gets, warnings, faults and the size limit.
 
-use replab_model::archive::ArchiveMode;
-use replab_model::archive::archiver::{ArchiverSample, CommandKind};
-use replab_model::archive::listing::{StoreListing, StoredBackup};
-use replab_model::archive::segment::{SEGMENT_BYTES as MB, Segment};
-use replab_model::commands::ArchiveAction;
-use replab_model::incident::lanes::LaneState;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
+use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
+use replab_model::cluster::archive::segment::{SEGMENT_BYTES as MB, Segment};
+use replab_model::cluster::command::ArchiveAction;
+use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
+use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::setup::{Peer, Setup, Source};
 use replab_pg::archive::{archive_command, command_kind};
 
 use super::*;

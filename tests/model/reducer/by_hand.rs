@@ -1,6 +1,6 @@
 //! Changes that no command made: the lab derives roles, upstreams and histories from samples.
 
-use replab_model::nodes::setup::{DataCopy, Peer, Setup, Source};
+use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
 use replab_observe::addresses::AddressBook;
 use replab_pg::conninfo::{Conninfo, without_passwords};
 
@@ -335,7 +335,7 @@ fn passwords_are_hidden_in_log_lines() {
 fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
     let parses = |host: &str| {
         format!("file s1 postgresql.conf primary_conninfo = 'host={host}'")
-            .parse::<replab_model::commands::Command>()
+            .parse::<replab_model::cluster::command::Command>()
             .is_ok()
     };
     assert!(parses("smk"));

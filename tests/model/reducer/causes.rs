@@ -1,10 +1,10 @@
 //! The causes of problems: which error of the log explains what, and when the journal reports it.
 
 use insta::assert_snapshot;
-use replab_model::causes::diagnosis::Diagnosis;
-use replab_model::causes::known_errors::KNOWN_ERRORS;
-use replab_model::commands::WhyCommand;
-use replab_model::nodes::sample::{LogOrigin, ServerProcess};
+use replab_model::cluster::command::WhyCommand;
+use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::nodes::sample::{LogOrigin, ServerProcess};
+use replab_model::diagnosis::explanation::Diagnosis;
 use replab_ui::windows::why::WhyWindow;
 
 use super::by_hand::{following, lab};

@@ -1,11 +1,11 @@
 //! Failovers: when one begins, who is asked, and what is fenced.
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::failover::detector::{FailoverCause, Probe};
-use replab_model::failover::handover::HandoverKind;
-use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::failover::detector::{FailoverCause, Probe};
+use replab_model::cluster::failover::handover::HandoverKind;
+use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{Lsn, NodeName, Stamp};
 
 use super::slots::slot;

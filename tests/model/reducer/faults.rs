@@ -1,11 +1,11 @@
 //! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
 
 use replab_model::Fault;
-use replab_model::commands::action::Action;
-use replab_model::lab::messages::{Effect, Msg, OpOutput, Platform};
-use replab_model::network::links::LinkEnd;
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::messages::{Effect, Msg, OpOutput, Platform};
+use replab_model::cluster::network::links::LinkEnd;
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::replication::status::LinkStatus;
 
 use super::{brought_up, last_faults, primary};
 use crate::support::simulated::{Lab, name};

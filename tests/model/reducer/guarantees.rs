@@ -1,8 +1,8 @@
 //! What a synchronous rule guarantees, and when a guarantee is violated.
 
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::work::ledger::{Ack, IdRange};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 
 use super::primary;
 use crate::support::simulated::{Lab, name};
@@ -25,7 +25,7 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+        replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
     };
     assert_eq!((run(false), run(true)), (10, 0));
 }

@@ -1,12 +1,12 @@
 //! What happens to guarantees and rows when another server takes over.
 
 use replab_model::Stamp;
-use replab_model::basics::ids::OpId;
-use replab_model::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::lab::messages::{HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::work::ledger::{Ack, IdRange};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::messages::{HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::ids::OpId;
 
 use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
 use crate::support::simulated::{Lab, name, standby};
@@ -48,7 +48,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
         assert_eq!(
-            replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
+            replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
             10
         );
         lab.command("kill p");

@@ -1,7 +1,7 @@
 //! Which history each node is on, when timeline IDs are ambiguous.
 
-use replab_model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
-use replab_model::work::ledger::WriteIds;
+use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_model::cluster::work::ledger::WriteIds;
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! Delayed standbys and recovery targets: how they are shown, elected and healed.
 
 use replab_model::Fault;
-use replab_model::nodes::recovery::RecoveryTarget;
-use replab_model::nodes::setup::{Peer, Setup, Source};
+use replab_model::cluster::nodes::recovery::RecoveryTarget;
+use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
 
 use super::*;
 use crate::screens::{picture, view};

@@ -1,13 +1,13 @@
 //! What is reported before a node rejoins or another one is promoted.
 
 use replab_model::Lsn;
-use replab_model::basics::ids::OpId;
-use replab_model::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::lab::messages::{Milestone, Msg, OpOutput};
-use replab_model::network::links::{DirectionTraffic, LinkEnd, Traffic};
-use replab_model::nodes::sample::{Observation, Sample};
-use replab_model::work::ledger::{Ack, IdRange, WriteIds};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
+use replab_model::cluster::network::links::{DirectionTraffic, LinkEnd, Traffic};
+use replab_model::cluster::nodes::sample::{Observation, Sample};
+use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::ids::OpId;
 use replab_report::Report;
 
 use super::{brought_up, primary};

@@ -1,13 +1,13 @@
 //! Two histories, two primaries, and who follows whom.
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::failover::detector::Probe;
-use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::ledger::{Ack, IdRange};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::failover::detector::Probe;
+use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{Fault, Lsn};
 
 use super::{actions, answer, asked_both, dies, primary, taken_over, verdict, watched};
@@ -114,7 +114,8 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
             ..primary("", &[], 0)
         },
     );
-    let timelines = |t: &replab_model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
+    let timelines =
+        |t: &replab_model::cluster::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
     let all: Vec<_> = lab.model.first_group().timelines.iter().map(timelines).collect();
     let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
     let first = of(1, None, None, "p");
@@ -265,7 +266,7 @@ fn aborted_failover_reports_no_timings() {
 /// Colours show what happened to the cluster, not whether the command succeeded.
 #[test]
 fn damage_is_never_shown_as_success() {
-    use replab_model::lab::journal::Tone;
+    use replab_model::vocabulary::journal::Tone;
     let mut lab = Lab::with(None);
     for (order, tone) in [
         ("freeze s1", Tone::Warn),
@@ -298,7 +299,7 @@ fn damage_is_never_shown_as_success() {
 /// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
-    use replab_model::lab::journal::Tone;
+    use replab_model::vocabulary::journal::Tone;
     for (level, rule, why) in [
         ("off", "", "asynchronous commits are not guaranteed"),
         ("off", "FIRST 1 (s1)", "no rule guaranteed the missing writes"),

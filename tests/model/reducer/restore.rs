@@ -1,11 +1,11 @@
 //! Restores: their targets, the choice of the backup, the counts, and that a restored copy is no member of the cluster.
 
-use replab_model::commands::Command;
-use replab_model::nodes::recovery::RecoveryTarget;
-use replab_model::nodes::setup::{DataCopy, Setup};
-use replab_model::restore::plan::RestoreAction;
-use replab_model::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab_model::work::ledger::WriteIds;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::nodes::recovery::RecoveryTarget;
+use replab_model::cluster::nodes::setup::{DataCopy, Setup};
+use replab_model::cluster::restore::plan::RestoreAction;
+use replab_model::cluster::restore::{BackupContents, CopyReading, RestoreOutput};
+use replab_model::cluster::work::ledger::WriteIds;
 
 use super::*;
 use crate::screens::{picture, view};

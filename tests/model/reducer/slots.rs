@@ -1,8 +1,8 @@
 //! Slots that keep WAL, and a disk that fills.
 
 use replab_model::Lsn;
-use replab_model::lab::messages::{Effect, Msg};
-use replab_model::nodes::sample::{Observation, Sample, SlotRow};
+use replab_model::cluster::messages::{Effect, Msg};
+use replab_model::cluster::nodes::sample::{Observation, Sample, SlotRow};
 
 use super::primary;
 use crate::support::simulated::{Lab, standby};

@@ -1,9 +1,9 @@
 //! The reported status of a standby: idle, lagging, silent or disconnected.
 
 use replab_model::Lsn;
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab_model::replication::status::LinkStatus;
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_model::cluster::replication::status::LinkStatus;
 
 use super::primary;
 use crate::support::simulated::{Lab, name, sample, standby};

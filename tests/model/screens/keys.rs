@@ -1,8 +1,8 @@
 //! Keys and the mouse: which command comes of them.
 
 use insta::assert_snapshot;
-use replab_model::commands::{Command, RuleCommand};
-use replab_ui::keys::{Intent, Key, KeyInput, QuitMode};
+use replab_model::cluster::command::{Command, RuleCommand};
+use replab_ui::input::keys::{Intent, Key, KeyInput, QuitMode};
 use replab_ui::view::{Panel, View};
 
 use super::{command, keyboard, picture, press, view};
@@ -15,8 +15,8 @@ fn every_key_is_unique_and_documented() {
     once.sort_by_key(|k| format!("{k:?}"));
     once.dedup();
     assert_eq!(once.len(), keys.len());
-    let table = replab_ui::bindings::markdown_table();
-    for row in replab_ui::bindings::TABLE {
+    let table = replab_ui::input::bindings::markdown_table();
+    for row in replab_ui::input::bindings::TABLE {
         assert!(!row.help.is_empty() && table.contains(row.help), "{}", row.label);
         assert!(!row.help.ends_with('.') && row.help.len() < 100, "{}", row.help);
     }

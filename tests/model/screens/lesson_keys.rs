@@ -3,8 +3,8 @@
 
 use replab_model::Lab;
 use replab_model::lessons::script::{Step, StepProgress};
-use replab_ui::keys::{Intent, Key};
-use replab_ui::shell::ShellScreen;
+use replab_ui::input::keys::{Intent, Key};
+use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::View;
 
 use super::{flatten, picture, press, view};

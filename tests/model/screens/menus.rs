@@ -4,10 +4,10 @@ use insta::assert_snapshot;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use replab_model::Lab;
-use replab_model::commands::Command;
-use replab_model::lab::journal::Tone;
-use replab_ui::bindings::TABLE;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_model::cluster::command::Command;
+use replab_model::vocabulary::journal::Tone;
+use replab_ui::input::bindings::TABLE;
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
 use replab_ui::view::{Panel, View};
 use replab_ui::windows::command::CommandWindow;
@@ -56,7 +56,7 @@ fn the_list_of_steps_spoils_nothing() {
 /// Enter in the list goes to the step under the cursor, but not to the one where the lesson is.
 #[test]
 fn the_list_of_steps_leads_to_each() {
-    use replab_model::lab::messages::Playback;
+    use replab_model::cluster::messages::Playback;
     let model = crate::support::models::lesson_asks();
     let go = |keys: &[Key]| {
         let mut view = with(ContentsWindow { selected: None });

@@ -1,13 +1,13 @@
 //! The sandbox leads to a failover: the key line, the outlook, lag against the primary, and the windows on the way.
 
-use replab_model::commands::Command;
-use replab_model::lab::messages::Msg;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeState, Sample};
+use replab_model::cluster::replication::takeover::Takeover;
+use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
-use replab_model::nodes::sample::{NodeState, Sample};
-use replab_model::replication::takeover::Takeover;
-use replab_model::work::ledger::{Ack, IdRange};
 use replab_model::{Lab, Lsn};
-use replab_ui::keys::{Intent, Key};
+use replab_ui::input::keys::{Intent, Key};
 use replab_ui::view::{Panel, View};
 
 use super::{both, command, flatten, picture, press, view};

@@ -4,7 +4,7 @@ use insta::assert_snapshot;
 use proptest::prelude::*;
 use ratatui::style::Modifier;
 use replab_model::Lab;
-use replab_ui::shell::ShellScreen;
+use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::View;
 
 use super::{picture, view};

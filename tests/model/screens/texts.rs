@@ -1,10 +1,10 @@
 //! Messages are shown in full and cover nothing.
 
-use replab_model::commands::Command;
-use replab_model::lab::journal::{Actor, Tone};
+use replab_model::cluster::command::Command;
+use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_ui::Glyphs;
-use replab_ui::bindings::TABLE;
-use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::input::bindings::TABLE;
+use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::view::{Panel, View};
 use replab_ui::windows::command::CommandWindow;
 use replab_ui::windows::help::HelpWindow;
@@ -112,7 +112,7 @@ fn refusal_is_shown_in_full() {
 fn modifiers_matter_and_pasted_text_is_not_keys() {
     use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers as Mods};
     let model = crate::support::models::live(2, "");
-    let typed = |code, modifiers| replab_ui::keys::from_event(&Event::Key(KeyEvent::new(code, modifiers)));
+    let typed = |code, modifiers| replab_ui::input::keys::from_event(&Event::Key(KeyEvent::new(code, modifiers)));
     let k = KeyCode::Char('k');
     assert_eq!(typed(k, Mods::NONE), Some(KeyInput::Key(Key::Char('k'))));
     assert_eq!(typed(k, Mods::SHIFT), Some(KeyInput::Key(Key::Char('K'))));
@@ -185,7 +185,7 @@ fn the_console_gets_what_its_fonts_have() {
 /// What a beginner can't know is in the glossary, in complete sentences.
 #[test]
 fn words_on_the_screen_are_explained() {
-    use replab_ui::glossary::{TEXT, terms};
+    use replab_ui::text::glossary::{TEXT, terms};
     let entries = TEXT.lines().filter(|line| line.starts_with("- "));
     assert_eq!(
         terms().count(),
@@ -253,7 +253,7 @@ fn words_on_the_screen_are_explained() {
 /// waits on a server that is down.
 #[test]
 fn write_metrics_name_their_time_and_server() {
-    use replab_model::work::verdict::SplitBrainSide;
+    use replab_model::cluster::work::verdict::SplitBrainSide;
     let mut model = crate::support::models::split_brain();
     let v = model.groups[0].verification.as_mut().unwrap();
     v.sides = [

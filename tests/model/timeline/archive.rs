@@ -1,16 +1,16 @@
 //! The archive on the timeline.
 
 use insta::assert_snapshot;
-use replab_model::archive::listing::{StoreListing, StoredBackup};
-use replab_model::archive::segment::Segment;
-use replab_model::incident::archive::ArchiveLanes;
-use replab_model::incident::lanes::LaneState;
-use replab_model::lab::messages::{Msg, OpOutput};
-use replab_model::nodes::recovery::RecoveryTarget;
-use replab_model::nodes::sample::{Observation, Role, Sample};
-use replab_model::nodes::setup::{DataCopy, Setup};
-use replab_model::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab_model::work::ledger::WriteIds;
+use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
+use replab_model::cluster::archive::segment::Segment;
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::recovery::RecoveryTarget;
+use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
+use replab_model::cluster::nodes::setup::{DataCopy, Setup};
+use replab_model::cluster::restore::{BackupContents, CopyReading, RestoreOutput};
+use replab_model::cluster::work::ledger::WriteIds;
+use replab_model::diagnosis::incident::archive::ArchiveLanes;
+use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::{Lab, Lsn};
 use replab_report::{Report, ReportFormat};
 use replab_ui::view::Panel;

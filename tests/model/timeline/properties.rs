@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use replab_model::Stamp;
-use replab_model::basics::time_axis::TimeAxis;
-use replab_model::incident::acks::{AckLog, MAX_BATCHES};
-use replab_model::incident::diagram::Diagram;
-use replab_model::incident::lanes::{LaneState, MAX_SPANS};
-use replab_model::nodes::sample::NodeState;
-use replab_model::work::ledger::{IdRange, WriteIds};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::work::ledger::{IdRange, WriteIds};
+use replab_model::diagnosis::incident::acks::{AckLog, MAX_BATCHES};
+use replab_model::diagnosis::incident::diagram::Diagram;
+use replab_model::diagnosis::incident::lanes::{LaneState, MAX_SPANS};
+use replab_model::vocabulary::time_axis::TimeAxis;
 use replab_ui::Panel;
 
 use super::story::Story;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab_model::nodes::sample::{NodeState, Role, Sample, SenderRow};
-use replab_model::work::ledger::{Ack, IdRange, WriteIds};
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 use replab_model::{Lsn, Node, NodeName, Stamp};
 
 use crate::support::simulated::{Lab, name, sample, sender, standby};

@@ -1,13 +1,13 @@
 //! A command issued right after another one is validated against a sufficiently recent sample.
 
-use replab_model::basics::ids::OpId;
-use replab_model::commands::action::Action;
-use replab_model::failover::election::PollAnswer;
-use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
-use replab_model::nodes::sample::{NodeState, Sample};
-use replab_model::nodes::sql_result::SqlResult;
-use replab_model::work::ledger::WriteIds;
-use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::failover::election::PollAnswer;
+use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
+use replab_model::cluster::nodes::sample::{NodeState, Sample};
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::work::ledger::WriteIds;
+use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::ids::OpId;
 use replab_model::{ExactStep, Lsn};
 
 use super::{row, two_primaries};
@@ -123,8 +123,8 @@ fn rejoined_node_is_not_rejoined_twice() {
         },
     );
     lab.command("rejoin p");
-    let back = replab_model::failover::lineage::Rejoined {
-        method: replab_model::failover::lineage::RejoinedBy::Straight,
+    let back = replab_model::cluster::failover::lineage::Rejoined {
+        method: replab_model::cluster::failover::lineage::RejoinedBy::Straight,
         fallback_reason: None,
         source: name("s1"),
         fork: None,

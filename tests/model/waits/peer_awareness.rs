@@ -1,7 +1,7 @@
 //! What the other side of a link can know.
 
-use replab_model::lab::messages::OpOutput;
-use replab_model::nodes::sample::Sample;
+use replab_model::cluster::messages::OpOutput;
+use replab_model::cluster::nodes::sample::Sample;
 
 use super::row;
 use super::two_primaries;

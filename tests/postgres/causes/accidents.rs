@@ -1,9 +1,9 @@
 //! Accidents from public reports: what the lab says about them, and that its own commands do no harm afterwards.
 
 use replab_model::Model;
-use replab_model::archive::archiver::ArchiverState;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::sample::Role;
+use replab_model::cluster::archive::archiver::ArchiverState;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::Role;
 
 use super::known_errors::WRITE_WAL;
 use super::{has_logged, problems, until_cause, until_healthy, until_logged};
@@ -441,7 +441,10 @@ async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Ha
 
     run(&mut harness, &["shell s2 rm -r $PGDATA/pg_twophase", "rejoin s2"]).await;
     let discarded = harness.model().rejoins[0].2.discarded_rows.clone().unwrap();
-    assert_eq!(replab_model::work::ledger::count(&discarded), rows[0] - rows[1]);
+    assert_eq!(
+        replab_model::cluster::work::ledger::count(&discarded),
+        rows[0] - rows[1]
+    );
     harness.close().await;
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use replab_model::Lab;
-use replab_model::causes::known_errors::KNOWN_ERRORS;
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::messages::WriterPlan;
 
 use super::{has_logged, problems, screen, until_cause, until_healthy};
 use crate::support::harness::{Harness, name};

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use replab_model::NodeName;
-use replab_model::causes::diagnosis::NodeStatus;
-use replab_model::commands::Rate;
-use replab_model::lab::journal::{Actor, Tone};
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::diagnosis::explanation::NodeStatus;
+use replab_model::vocabulary::journal::{Actor, Tone};
 
 use crate::support::harness::Harness;
 

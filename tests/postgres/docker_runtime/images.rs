@@ -1,7 +1,7 @@
 //! Images, engines that hang, and what containers may do.
 
 use replab_model::NodeName;
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use replab_runtime::docker::{self, ImageChoice};
 use replab_runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
 use tokio::sync::mpsc;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::NodeState;
 use replab_runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 
 use super::job;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use tokio_postgres::{Client, NoTls};
 

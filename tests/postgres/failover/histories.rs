@@ -1,8 +1,8 @@
 //! Two primaries, and two histories.
 
 use replab_model::Model;
-use replab_model::failover::lineage::RejoinedBy;
-use replab_model::work::ledger::count;
+use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::work::ledger::count;
 
 use super::{
     assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady, until_logged,

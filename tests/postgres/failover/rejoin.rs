@@ -1,9 +1,9 @@
 //! How an old primary rejoins.
 
 use replab_model::Model;
-use replab_model::commands::CommandOrigin;
-use replab_model::failover::lineage::RejoinedBy;
-use replab_model::work::ledger::count;
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::work::ledger::count;
 use replab_runtime::NodePath;
 
 use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
@@ -75,8 +75,10 @@ async fn the_old_primary_is_rewound(mut harness: Harness) {
         ),
         (RejoinedBy::Rewound, None, Ok(only))
     );
-    let acknowledged =
-        replab_model::work::ledger::ids_intersection(&found.discarded_rows.unwrap(), &harness.model().ledger.acked);
+    let acknowledged = replab_model::cluster::work::ledger::ids_intersection(
+        &found.discarded_rows.unwrap(),
+        &harness.model().ledger.acked,
+    );
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
     let fork = harness
         .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")

@@ -3,11 +3,11 @@
 use std::fs;
 
 use replab_model::Model;
-use replab_model::basics::ids::OpId;
-use replab_model::commands::CommandOrigin;
-use replab_model::failover::lineage::RejoinedBy;
-use replab_model::nodes::topology::Topology;
-use replab_model::work::ledger::count;
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::ledger::count;
+use replab_model::vocabulary::ids::OpId;
 use replab_runtime::NodePath;
 
 use super::{
@@ -254,7 +254,7 @@ async fn promotion_overrides_what_holds_replay_back(mut harness: Harness) {
 #[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
 async fn no_promotion_without_fencing() {
-    let topology = replab_model::nodes::topology::Topology::primary_with_standbys(2);
+    let topology = replab_model::cluster::nodes::topology::Topology::primary_with_standbys(2);
     let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else {
         return;
     };
@@ -266,7 +266,7 @@ async fn no_promotion_without_fencing() {
         .await;
     harness.session.submit(
         "cut p | s1 s2".parse().unwrap(),
-        replab_model::commands::CommandOrigin::User,
+        replab_model::cluster::command::CommandOrigin::User,
     );
     until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use replab_model::Model;
+use replab_model::cluster::command::{Command, CommandOrigin};
+use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::work::ledger::count;
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::{Command, CommandOrigin};
-use replab_model::failover::lineage::RejoinedBy;
-use replab_model::work::ledger::count;
 
 use super::{
     ROWS, acked, assert_refused, assert_standby_of, check_timings, fork_in, last_handover, last_rejoin, lost, quiesce,

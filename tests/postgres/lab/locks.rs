@@ -1,8 +1,8 @@
 //! A lock that clients wait for is reported with its holder.
 
 use replab_model::Model;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 
 use crate::support::harness::Harness;
 

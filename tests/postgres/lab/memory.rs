@@ -1,7 +1,7 @@
 //! A query that exceeds a node's memory is reported as out of memory, not only as a crash.
 
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 
 use crate::support::harness::Harness;
 

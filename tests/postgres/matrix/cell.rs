@@ -7,15 +7,15 @@ use std::time::Duration;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
-use replab_model::basics::terms::SyncState;
-use replab_model::commands::{CommandOrigin, Rate};
-use replab_model::lab::journal::{Actor, Tone};
-use replab_model::lab::messages::WriterPlan;
+use replab_model::cluster::command::{CommandOrigin, Rate};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::sample::Role;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger::{WriteIds, ids_union};
 use replab_model::lessons::condition::Condition;
-use replab_model::nodes::sample::Role;
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::status::LinkStatus;
-use replab_model::work::ledger::{WriteIds, ids_union};
+use replab_model::vocabulary::journal::{Actor, Tone};
+use replab_model::vocabulary::terms::SyncState;
 use replab_model::{Model, Stamp};
 
 use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
@@ -440,7 +440,7 @@ fn id(line: &str) -> (u32, u64) {
 }
 
 fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
-    let one = |(client, set): (&u32, &replab_model::basics::ranges::Ranges)| {
+    let one = |(client, set): (&u32, &replab_model::vocabulary::ranges::Ranges)| {
         let client = *client;
         set.as_slice()
             .iter()
@@ -455,7 +455,7 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
     let streams = move |m: Model| {
         let primary = m.primary.clone();
         let standbys = m.replication_status();
-        let one = |r: &replab_model::replication::status::StandbyStatus| {
+        let one = |r: &replab_model::cluster::replication::status::StandbyStatus| {
             r.upstream == primary
                 && r.link == LinkStatus::Connected("streaming".into())
                 && (!counts || r.sync_state != Some(SyncState::Async))
@@ -472,7 +472,7 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
 
 /// The lab's warnings since then, with numbers removed so that runs are comparable.
 fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
-    let amiss = |e: &&replab_model::lab::journal::JournalEntry| {
+    let amiss = |e: &&replab_model::vocabulary::journal::JournalEntry| {
         e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
     let mut messages: Vec<String> = Vec::new();

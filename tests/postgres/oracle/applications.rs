@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use ratatui::buffer::Cell;
 use replab_model::Model;
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use replab_ui::{ColourMode, Panel, Shade, View};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 
 use super::play::{Capture, capture};
 use super::screen::{BACKEND_QUERY, Screen, SlotClaims, WaitClaims};

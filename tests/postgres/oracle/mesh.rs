@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::commands::Rate;
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
+use replab_model::cluster::command::Rate;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
 use serde::Deserialize;
 
 use super::compare::Finding;
@@ -164,7 +164,7 @@ impl Mesh {
         // The servers are read after the lab: their conflict counters may grow in between.
         let model = self.harness.model();
         let copies = &model.shared.copies.as_ref().expect("a comparison").1;
-        let flow = |flow: &replab_model::primaries::subscriptions::SubscriptionStatus| {
+        let flow = |flow: &replab_model::cluster::primaries::subscriptions::SubscriptionStatus| {
             (
                 flow.name(),
                 (

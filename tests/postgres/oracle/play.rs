@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 use replab_chaos::{Chaos, NodeRoles, repair};
-use replab_model::commands::admit::check_admission;
-use replab_model::commands::{
+use replab_model::cluster::command::{
     Command, CommandOrigin, HandoverCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
 };
-use replab_model::replication::sync_rule::SyncRule;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::commands::admit::check_admission;
 use replab_model::{Model, Stamp};
 
 use super::applications::{self, Application};

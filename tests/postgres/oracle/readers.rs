@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use replab_model::Model;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::commands::{CommandOrigin, Rate};
-use replab_model::lab::messages::WriterPlan;
-use replab_model::nodes::topology::Topology;
-use replab_model::work::readers::ReadStats;
+use replab_model::cluster::command::{CommandOrigin, Rate};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::readers::ReadStats;
+use replab_model::vocabulary::terms::CommitLevel;
 use serde::Deserialize;
 
 use super::compare::Finding;

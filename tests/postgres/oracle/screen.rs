@@ -1,9 +1,9 @@
 //! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Evaluates
 //! nothing.
 
+use replab_model::cluster::network::links::LinkFaultKind;
+use replab_model::cluster::nodes::sample::WaitingCommit;
 use replab_model::lessons::condition::{QUANTITIES, QuantityValue};
-use replab_model::network::links::LinkFaultKind;
-use replab_model::nodes::sample::WaitingCommit;
 use replab_model::{Fault, Model, Node, NodeName};
 
 /// Everything that is shown at one moment.
@@ -161,7 +161,7 @@ fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
     model.commits_awaiting_standby().iter().filter_map(reported).collect()
 }
 
-fn session(name: &NodeName, session: &replab_model::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
+fn session(name: &NodeName, session: &replab_model::cluster::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
     let value = |at: usize| session.result.as_ref().and_then(|r| r.rows.first()?.get(at)?.clone());
     SessionClaims {
         name: name.to_string(),

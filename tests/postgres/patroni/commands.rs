@@ -1,6 +1,6 @@
 //! The lab's commands under Patroni, and who may use Patroni's API and etcd.
 
-use replab_model::commands::Command;
+use replab_model::cluster::command::Command;
 
 use super::{assert_holds, count_lost_soundly, run_all, shell, until, until_writes};
 use crate::support::harness::Harness;

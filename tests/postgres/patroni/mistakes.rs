@@ -1,6 +1,6 @@
 //! Mistakes in the shell under Patroni: the lab says why a node is broken, and what it shows repairs that.
 
-use replab_model::causes::diagnosis::Diagnosis;
+use replab_model::diagnosis::explanation::Diagnosis;
 
 use super::{assert_holds, assert_holds_for, count_lost_soundly, run_all, shell, until, until_cause, until_writes};
 use crate::support::harness::Harness;

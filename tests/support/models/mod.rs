@@ -2,23 +2,25 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab_model::basics::ids::OpId;
-use replab_model::basics::terms::{CommitLevel, SyncState};
-use replab_model::commands::{CommandOrigin, Rate};
-use replab_model::failover::detector::{AutoFailover, FailoverCause, Probe};
-use replab_model::failover::handover::{Handover, HandoverKind, Timeline};
-use replab_model::lab::journal::{Actor, JournalEntry, Tone};
-use replab_model::lab::messages::{InFlight, WriterPlan, WriterPulse};
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
-use replab_model::network::links::{DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic};
-use replab_model::nodes::sample::{
+use replab_model::cluster::command::{CommandOrigin, Rate};
+use replab_model::cluster::failover::detector::{AutoFailover, FailoverCause, Probe};
+use replab_model::cluster::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_model::cluster::messages::{InFlight, WriterPlan, WriterPulse};
+use replab_model::cluster::network::links::{
+    DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic,
+};
+use replab_model::cluster::nodes::sample::{
     LogLine, NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
-use replab_model::nodes::topology::Topology;
-use replab_model::replication::sync_rule::SyncRule;
-use replab_model::work::history::{ChartHistory, ChartPoint, StandbyLag};
-use replab_model::work::ledger::{Ack, IdRange, Ledger, WriteIds};
-use replab_model::work::verdict::{NodeTally, SplitBrainSide, Verification};
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::cluster::work::history::{ChartHistory, ChartPoint, StandbyLag};
+use replab_model::cluster::work::ledger::{Ack, IdRange, Ledger, WriteIds};
+use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide, Verification};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
+use replab_model::vocabulary::ids::OpId;
+use replab_model::vocabulary::journal::{Actor, JournalEntry, Tone};
+use replab_model::vocabulary::terms::{CommitLevel, SyncState};
 use replab_model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
 
 mod failures;
@@ -439,7 +441,7 @@ pub fn busy() -> Lab {
     model
 }
 
-fn op(command: Option<replab_model::commands::Command>, origin: CommandOrigin, since: f64) -> Op {
+fn op(command: Option<replab_model::cluster::command::Command>, origin: CommandOrigin, since: f64) -> Op {
     Op {
         command,
         origin,

@@ -1,6 +1,6 @@
 //! The first page of a course: the core path, and the lessons by part.
 
-use replab_model::basics::text::{capitalize, shell_quote_if_needed};
+use replab_model::vocabulary::text::{capitalize, shell_quote_if_needed};
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::Scenario;
 use replab_scenario::course::{Course, CourseLesson};

@@ -1,11 +1,11 @@
 //! `follow`: which standbys may be repointed to another upstream, and the record of those that were.
 
+use crate::cluster::messages::OpOutput;
+use crate::cluster::nodes::roles;
+use crate::cluster::nodes::sample::Role;
 use crate::commands::checks::{require_node, require_running};
 use crate::commands::handler::ValidationResult;
-use crate::lab::journal::Tone;
-use crate::lab::messages::OpOutput;
-use crate::nodes::roles;
-use crate::nodes::sample::Role;
+use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut, Node, NodeName, Op};
 
 pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> ValidationResult {

@@ -1,19 +1,19 @@
 //! `rejoin`: whether a node may become a standby again, which primary it follows, and what it loses.
 
-use crate::basics::text::{count_with_noun, singular_or_plural};
-use crate::causes::problems::Problem;
+use crate::cluster::command::{Command, MemberCommand, RejoinMethod};
+use crate::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use crate::cluster::failover::promotion;
+use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::nodes::roles;
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
 use crate::commands::checks::{
     is_streaming, require_no_handover, require_no_pending_start, require_node, require_running,
 };
 use crate::commands::handler::ValidationResult;
-use crate::commands::{Command, MemberCommand, RejoinMethod};
-use crate::failover::lineage::{Rejoined, RejoinedBy};
-use crate::failover::promotion;
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::{Effect, OpOutput};
-use crate::nodes::roles;
-use crate::nodes::sample::NodeState;
-use crate::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
+use crate::diagnosis::problems::Problem;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Model, ModelMut, Node, NodeName, OpId, Stamp};
 
 /// What the user should know before confirming that this node rejoins.

@@ -1,19 +1,20 @@
 //! The lab's usual commands under Patroni. Some go through its REST API or include its process, and those that would
 //! fight it are refused.
 
-use super::{PatroniAction, edit_config, require_api, require_patroni};
-use crate::basics::text::shell_quote_if_needed;
-use crate::commands::action::Action;
+use super::{edit_config, require_api, require_patroni};
+use crate::cluster::command::action::Action;
+use crate::cluster::command::{
+    Command, CommandOrigin, HandoverCommand, MemberCommand, NodeCommand, PatroniAction, PowerAction, RuleCommand,
+    ShellLine,
+};
+use crate::cluster::messages::Effect;
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::patroni::{SCOPE, ServiceState};
+use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::{require_no_handover, require_no_pending_start, require_node, require_running};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::commands::{
-    Command, CommandOrigin, HandoverCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand, ShellLine,
-};
-use crate::lab::journal::Tone;
-use crate::lab::messages::Effect;
-use crate::nodes::sample::NodeState;
-use crate::patroni::{SCOPE, ServiceState};
-use crate::replication::sync_rule::SyncRule;
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::shell_quote_if_needed;
 use crate::{Model, ModelMut, NodeName};
 
 /// A usual command, as it works under Patroni.

@@ -95,7 +95,7 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::work::verdict::Verification;
+    use crate::cluster::work::verdict::Verification;
     use crate::{Group, Lab, Node};
 
     #[test]

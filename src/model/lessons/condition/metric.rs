@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::basics::aliases::{resolve_alias, spelling_for_recordings};
-use crate::commands::closest_spelling;
+use crate::cluster::command::closest_spelling;
+use crate::cluster::nodes::topology::GroupName;
 use crate::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 use crate::lessons::condition::{ConditionError, words};
-use crate::nodes::topology::GroupName;
+use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
 use crate::{Model, NodeName, Stamp};
 
 /// A quantity of a certain node, session, case or group.

@@ -2,27 +2,27 @@
 
 use std::fmt;
 
-use crate::archive::archiver::{ArchiverState, WalSource};
-use crate::basics::terms::{Stream, SyncState, WalStatus};
-use crate::basics::text::format_bytes;
-use crate::basics::units::Dimension;
-use crate::failover::handover::PhaseTimes;
-use crate::failover::lineage::Rejoined;
+use crate::cluster::archive::archiver::{ArchiverState, WalSource};
+use crate::cluster::failover::handover::PhaseTimes;
+use crate::cluster::failover::lineage::Rejoined;
+use crate::cluster::network::links::{LinkEnd, Traffic};
+use crate::cluster::nodes::sample::{NodeState, Role, Sample};
+use crate::cluster::nodes::slots::Slot;
+use crate::cluster::nodes::sql_result::SqlResult;
+use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
+use crate::cluster::nodes::standby_settings::PauseReason;
+use crate::cluster::patroni::{EtcdKeys, Member};
+use crate::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
+use crate::cluster::work::comparison::{ComparisonColumn, find_value};
+use crate::cluster::work::ledger;
+use crate::cluster::work::readers::ReadStats;
+use crate::cluster::work::trace::CommitTrace;
+use crate::cluster::work::verdict::{NodeTally, SplitBrainSide};
 use crate::lessons::condition::words;
-use crate::network::links::{LinkEnd, Traffic};
-use crate::nodes::sample::{NodeState, Role, Sample};
-use crate::nodes::slots::Slot;
-use crate::nodes::sql_result::SqlResult;
-use crate::nodes::sql_sessions::SqlSessionStatus;
-use crate::nodes::standby_settings::PauseReason;
-use crate::patroni::{EtcdKeys, Member};
-use crate::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use crate::replication::status::{LinkStatus, StandbyStatus};
-use crate::work::comparison::{ComparisonColumn, find_value};
-use crate::work::ledger;
-use crate::work::readers::ReadStats;
-use crate::work::trace::CommitTrace;
-use crate::work::verdict::{NodeTally, SplitBrainSide};
+use crate::vocabulary::terms::{Stream, SyncState, WalStatus};
+use crate::vocabulary::text::format_bytes;
+use crate::vocabulary::units::Dimension;
 use crate::{Model, Node, NodeName};
 
 /// The value of a quantity.

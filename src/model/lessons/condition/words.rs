@@ -1,10 +1,11 @@
 //! Text values in conditions: the allowed words of each quantity, and substring search.
 
-use crate::archive::ArchiveMode;
-use crate::archive::archiver::{ArchiverState, WalSource};
-use crate::basics::terms::{CommitLevel, SyncState, WalStatus};
-use crate::commands::closest_spelling;
+use crate::cluster::archive::ArchiveMode;
+use crate::cluster::archive::archiver::{ArchiverState, WalSource};
+use crate::cluster::command::closest_spelling;
+use crate::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
 use crate::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
+use crate::vocabulary::terms::{CommitLevel, SyncState, WalStatus};
 use crate::{LogEntry, Model, Node, NodeName};
 
 const WORDS: &[(&str, &[&str])] = &[
@@ -95,9 +96,6 @@ pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(
         Dimension::Count | Dimension::Bytes | Dimension::Time | Dimension::Text | Dimension::Lines => Ok(()),
     }
 }
-
-/// How a session may be named.
-pub const SESSION_NAME_RULE: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, beginning with a letter, and no word of the commands (client, all, off, ...)";
 
 /// A session's name has the form of a node's name.
 pub(super) fn parse_session_name(text: &str) -> Result<NodeName, String> {

@@ -1,10 +1,10 @@
 //! Steps that run commands, and what happens when a command fails, is refused or hangs.
 
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::journal::Tone;
-use crate::lab::routing;
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::commands::routing;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::StepProgress;
+use crate::vocabulary::journal::Tone;
 use crate::{Op, OpId};
 
 /// Default time limit of a command. The slowest legitimate one is a statement in an open session: 10 minutes.

@@ -1,9 +1,9 @@
 //! Steps that wait for conditions, and the evidence that they report.
 
+use crate::cluster::work::verdict::Verification;
 use crate::lessons::condition::{Condition, QuantityValue, format_log_line};
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{StepKind, StepProgress};
-use crate::work::verdict::Verification;
 use crate::{Node, NodeName, Stamp};
 
 /// How many log lines of a node are shown when a wait times out.

@@ -1,9 +1,9 @@
 //! Polls the queries of a goal and of its feedback. They are no commands: the journal doesn't report them.
 
-use crate::basics::text::{clip_chars, escape_control_chars};
-use crate::lab::messages::Effect;
+use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{FeedbackSource, GoalProgress, GoalQuery, QueryReading, QueryRun};
+use crate::vocabulary::text::{clip_chars, escape_control_chars};
 use crate::{Lab, Stamp};
 
 /// The time between an answer and the next run of its query.

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::commands::{Command, CommandOrigin};
-use crate::lab::messages::Effect;
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepProgress};
 use crate::{Model, Node, NodeName};

@@ -1,7 +1,8 @@
 //! A step that runs SQL: once, or repeatedly until it returns the expected result.
 
+use crate::cluster::nodes::sql_result::summarize_result;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{LessonQuery, summarize_result};
+use crate::lessons::script::LessonQuery;
 
 /// The time between two attempts.
 const RETRY_INTERVAL_MS: u64 = 250;

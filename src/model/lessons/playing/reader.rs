@@ -1,11 +1,11 @@
 //! The user's lesson controls: next and previous text, answers, hints, and jumps to a chapter.
 
 use crate::Lab;
-use crate::commands::Command;
-use crate::lab::journal::{Actor, Tone};
-use crate::lab::messages::{Effect, Playback};
+use crate::cluster::command::Command;
+use crate::cluster::messages::{Effect, Playback};
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Jump, Step, StepProgress};
+use crate::vocabulary::journal::{Actor, Tone};
 
 /// Handles a playback key.
 pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {

@@ -1,6 +1,6 @@
 //! Recognises a "Your turn" by its effect: it is done when the cluster reaches its target state, by whatever means.
 
-use crate::commands::CommandOrigin;
+use crate::cluster::command::CommandOrigin;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 

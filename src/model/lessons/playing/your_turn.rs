@@ -2,11 +2,11 @@
 //! state, or `Space` lets the lab run it. If the learner does something else, the lesson is suspended until the cluster
 //! matches it again.
 
-use crate::commands::{Command, Sql};
-use crate::lab::journal::Tone;
-use crate::lab::messages::Effect;
+use crate::cluster::command::{Command, Sql};
+use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Step, StepProgress};
+use crate::vocabulary::journal::Tone;
 use crate::{Group, Lab, OpId};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's

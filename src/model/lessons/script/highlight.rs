@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::commands::{Command, closest_spelling};
+use crate::cluster::command::{Command, closest_spelling};
 use crate::lessons::script::{Script, Step, StepKind, StepProgress};
 use crate::{NodeName, Stamp};
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::Stamp;
-use crate::basics::text::clip_chars;
-use crate::commands::Command;
+use crate::cluster::command::Command;
 use crate::lessons::script::{Script, StepKind};
+use crate::vocabulary::text::clip_chars;
 
 /// How many commands are recorded. Later ones are only counted.
 const COMMANDS_MAX: usize = 1_000;

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::basics::text::{count_with_noun, joined, singular_or_plural};
-use crate::lab::messages::Playback;
+use crate::cluster::messages::Playback;
+use crate::cluster::work::verdict::Verification;
 use crate::lessons::script::{Script, StepKind};
-use crate::work::verdict::Verification;
+use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{Model, Node, NodeName, Stamp};
 
 /// A server may be down for this long without being reported: the learner may be restarting it.

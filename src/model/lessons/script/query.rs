@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::commands::Sql;
+use crate::cluster::command::Sql;
+use crate::cluster::nodes::sql_result::{SqlResult, format_first_rows, rows_as_text};
 use crate::lessons::script::{Script, Step, StepProgress};
-use crate::nodes::sql_result::SqlResult;
 use crate::{OpId, Stamp};
 
 /// SQL that a lesson runs.
@@ -89,40 +89,6 @@ impl Script {
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
         has_time && ops.contains(&op) && query.expected.describe_mismatch(actual).is_some()
     }
-}
-
-fn rows_as_text(actual: &SqlResult) -> Vec<Vec<String>> {
-    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
-    actual.rows.iter().map(|row| row.iter().map(text).collect()).collect()
-}
-
-/// The first rows in one line: `(1, a) (2, b)`.
-fn format_first_rows(rows: &[Vec<String>]) -> String {
-    const MAX_ROWS: usize = 5;
-    let row = |row: &Vec<String>| {
-        if row.len() == 1 {
-            row[0].clone()
-        } else {
-            format!("({})", row.join(", "))
-        }
-    };
-    let first = rows.iter().take(MAX_ROWS).map(row).collect::<Vec<_>>().join(" ");
-    match rows.len() {
-        0 => "none".to_owned(),
-        1..=MAX_ROWS => first,
-        n => format!("{first} and {} more", n - MAX_ROWS),
-    }
-}
-
-/// A result in one line: rows, error or command tag, then the notices.
-pub fn summarize_result(actual: &SqlResult) -> String {
-    let main = match &actual.error {
-        Some((state, message)) => format!("SQLSTATE {state}: {message}"),
-        None if actual.columns.is_empty() => actual.tag.clone(),
-        None => format_first_rows(&rows_as_text(actual)),
-    };
-    let notices = actual.notices.iter().map(|n| format!("; {n}"));
-    std::iter::once(main).chain(notices).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::OpId;
-use crate::commands::{Command, Sql};
+use crate::cluster::command::{Command, Sql};
 use crate::lessons::script::{Script, StepKind};
 
 /// SQL that a step has run.

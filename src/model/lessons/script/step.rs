@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::commands::Command;
+use crate::cluster::command::Command;
 use crate::lessons::condition::{Condition, Metric};
 use crate::lessons::script::{ExpectedResult, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
 

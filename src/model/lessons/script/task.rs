@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::commands::Command;
+use crate::cluster::command::Command;
 use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {

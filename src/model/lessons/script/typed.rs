@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::causes::logged_errors::Activity;
-use crate::commands::{ByHand, Command, ShellLine};
+use crate::cluster::command::{Command, ShellLine};
+use crate::cluster::log::logged_errors::Activity;
+use crate::commands::ByHand;
 use crate::lessons::script::{Script, Step, StepKind};
 use crate::{Model, NodeName};
 

@@ -1,13 +1,12 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
 use replab_model::Model;
-use replab_model::basics::aliases::resolve_alias;
-use replab_model::basics::terms::CommitLevel;
-use replab_model::commands::{Command, CommandSpec, all_command_specs};
-use replab_model::commands::{PatroniSetting, ServiceAction};
-use replab_model::patroni::ETCD;
+use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, ServiceAction, all_command_specs};
+use replab_model::cluster::patroni::ETCD;
+use replab_model::vocabulary::aliases::resolve_alias;
+use replab_model::vocabulary::terms::CommitLevel;
 
-use crate::keys::{EJECT, SHARE};
+use crate::input::keys::{EJECT, SHARE};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
 const OTHERS: [(&str, &str, &str); 2] = [

@@ -1,0 +1,114 @@
+//! The commands for the lab as a whole: heartbeat, `verify`, `reset` and SQL.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::NodeName;
+use crate::cluster::command::Command;
+use crate::cluster::command::arguments::{ArgCursor, Argument as _, ArgumentError};
+use crate::cluster::command::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
+use crate::cluster::command::syntax::spellings;
+use crate::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
+
+/// SQL for a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sql {
+    /// The node that runs it.
+    pub node: NodeName,
+    /// The persistent session that runs it; None for a connection of its own.
+    pub session: Option<NodeName>,
+    pub text: String,
+}
+
+impl From<Sql> for Command {
+    fn from(sql: Sql) -> Self {
+        LabCommand::Sql(sql).into()
+    }
+}
+
+impl fmt::Display for Sql {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let session = self
+            .session
+            .as_ref()
+            .map_or(String::new(), |session| format!(":{session}"));
+        write!(f, "sql {}{session} {}", self.node, self.text)
+    }
+}
+
+/// A command for the lab as a whole.
+#[derive(Clone, Debug, PartialEq)]
+pub enum LabCommand {
+    Heartbeat(bool),
+    Verify,
+    Reset,
+    Sql(Sql),
+}
+
+spellings! {
+    LabCommand;
+    "heartbeat" "on | off" "the lab's small write every 100 ms that keeps standbys answering":
+        ["on"] => Heartbeat(true);
+        ["off"] => Heartbeat(false);
+    "verify" "" "read every node: which acknowledged writes are lost or stranded":
+        [] => Verify;
+    "reset" "" "restore the lab's initial state":
+        [] => Reset;
+    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by parse_sql_command:
+    display {
+        Self::Sql(sql) => ("{sql}"),
+    }
+}
+
+impl LabCommand {
+    pub(crate) fn facts(&self) -> CommandFacts {
+        match self {
+            Self::Heartbeat(_) => CommandFacts {
+                scope: CommandScope::EachGroup,
+                ..CommandFacts::default()
+            },
+            Self::Verify => CommandFacts {
+                read_only: true,
+                scope: CommandScope::EachGroup,
+                ..CommandFacts::default()
+            },
+            Self::Reset => CommandFacts {
+                scope: CommandScope::Lab,
+                primary_effect: PrimaryEffect::Uncertain,
+                needs_engine: true,
+                needs_confirmation: true,
+                ..CommandFacts::default()
+            },
+            Self::Sql(sql) => CommandFacts {
+                observed_on: NodeScope::Named,
+                ..CommandFacts::naming_nodes(&[&sql.node])
+            },
+        }
+    }
+}
+
+impl Command {
+    /// The SQL that it runs.
+    pub fn sql(&self) -> Option<&Sql> {
+        if let Self::Lab(LabCommand::Sql(sql)) = self {
+            Some(sql)
+        } else {
+            None
+        }
+    }
+}
+
+fn parse_sql_command(args: &str) -> Result<LabCommand, ArgumentError> {
+    let (target, rest): (String, _) = ArgCursor(args).parse_next_word()?;
+    let (node, session) = match target.split_once(':') {
+        Some((node, session)) => {
+            let session = session.parse().map_err(|_| SESSION_NAME_RULE.to_owned())?;
+            (node, Some(session))
+        }
+        None => (target.as_str(), None),
+    };
+    let node = NodeName::parse_argument(node)?;
+    let (text, _) = rest.parse_remainder()?;
+    Ok(LabCommand::Sql(Sql { node, session, text }))
+}

@@ -1,0 +1,208 @@
+//! The commands of a lab under Patroni.
+
+use std::fmt;
+
+use crate::NodeName;
+use crate::cluster::command::arguments::Argument;
+use crate::cluster::command::facts::{CommandFacts, NodeScope, ProcessEffect};
+use crate::cluster::command::syntax::spellings;
+use crate::cluster::command::{Command, PowerAction};
+use crate::cluster::patroni::{Patroni, Service, ServiceState, SynchronousMode};
+use crate::cluster::replication::sync_rule::SyncRule;
+use crate::vocabulary::terms::worded;
+
+use ServiceAction::{Freeze, Kill, Start, Stop, Thaw};
+
+/// Patroni raises a lower `ttl` to this many seconds.
+const MIN_TTL_S: u64 = 20;
+
+worded! {
+    /// What is done to the process of one program.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum ServiceAction {
+        Kill = "kill",
+        Stop = "stop",
+        Start = "start",
+        Freeze = "freeze",
+        Thaw = "thaw",
+    }
+}
+
+worded! {
+    /// The settings that `patroni set` changes. None of them runs a program, so lessons may use all.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum PatroniSetting {
+        Ttl = "ttl",
+        MaximumLagOnFailover = "maximum_lag_on_failover",
+        SynchronousMode = "synchronous_mode",
+        SynchronousModeStrict = "synchronous_mode_strict",
+        FailsafeMode = "failsafe_mode",
+    }
+}
+
+impl PatroniSetting {
+    fn accepts(self, value: &str) -> bool {
+        let number = value.parse::<u32>().map(u64::from);
+        match self {
+            Self::Ttl => number.is_ok_and(|seconds| seconds >= MIN_TTL_S),
+            Self::MaximumLagOnFailover => number.is_ok(),
+            Self::SynchronousMode => value.parse::<SynchronousMode>().is_ok(),
+            Self::SynchronousModeStrict | Self::FailsafeMode => ["on", "off"].contains(&value),
+        }
+    }
+}
+
+/// The members of etcd that a command is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EtcdMembers {
+    All,
+    /// Counted from 1.
+    One(u8),
+}
+
+impl Argument for EtcdMembers {
+    fn parse_argument(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            Ok(number @ 1..=3) => Ok(Self::One(number)),
+            _ if text == "all" => Ok(Self::All),
+            _ => Err("a member of etcd is 1, 2, 3 or all".to_owned()),
+        }
+    }
+}
+
+impl fmt::Display for EtcdMembers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str("all"),
+            Self::One(number) => number.fmt(f),
+        }
+    }
+}
+
+/// A command that only a lab under Patroni has.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PatroniCommand {
+    Patroni(ServiceAction, NodeName),
+    Postgres(ServiceAction, NodeName),
+    Etcd(ServiceAction, EtcdMembers),
+    Set(PatroniSetting, String),
+    Pause,
+    Resume,
+    Watchdog(bool),
+    SkipLease,
+}
+
+/// What `drive` does in a lab under Patroni. Requests go to the REST API of `via`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PatroniAction {
+    Services(ServiceAction, Vec<Service>),
+    /// Acts on a node's Patroni and its PostgreSQL.
+    Node(PowerAction, NodeName),
+    Switchover {
+        leader: NodeName,
+        candidate: NodeName,
+    },
+    /// Changes a setting of the dynamic configuration. The value is `on`, `off`, a number or a word.
+    Configure {
+        via: NodeName,
+        name: String,
+        value: String,
+    },
+    /// Chooses the synchronous mode that leads to such a rule on `via`.
+    Synchronize {
+        via: NodeName,
+        rule: SyncRule,
+    },
+    /// Changes a setting of PostgreSQL, or resets it if the value is `default`.
+    SetParameter {
+        via: NodeName,
+        name: String,
+        value: String,
+    },
+    Watchdog(bool),
+    RevokeLease,
+}
+
+spellings! {
+    PatroniCommand;
+    "patroni" "kill|stop|start|freeze|thaw NODE | set NAME VALUE | pause | resume" "act on a node's Patroni alone, or change the dynamic configuration (needs --patroni)":
+        ["set" setting value] if PatroniSetting::accepts(setting, String::as_str(&value)), "ttl takes seconds from 20, maximum_lag_on_failover bytes, the others on or off, and synchronous_mode also quorum" => Set(setting, value);
+        ["pause"] => Pause;
+        ["resume"] => Resume;
+        [action node] => Patroni(action, node);
+    "postgres" "kill|freeze|thaw NODE" "act on a node's PostgreSQL alone, while its Patroni runs (needs --patroni)":
+        [action node] if matches!(action, Kill | Freeze | Thaw), "only Patroni stops and starts PostgreSQL" => Postgres(action, node);
+    "etcd" "kill|stop|start|freeze|thaw N|all" "act on one member of etcd, or on all (needs --patroni)":
+        [action members] => Etcd(action, members);
+    "watchdog" "on | off" "let a watchdog kill a leader whose Patroni has stopped working (needs --patroni)":
+        ["on"] => Watchdog(true);
+        ["off"] => Watchdog(false);
+    "lease" "skip" "end the lease of a leader whose Patroni is down, instead of waiting for it (needs --patroni)":
+        ["skip"] => SkipLease;
+}
+
+impl ServiceAction {
+    /// The state that it leads to.
+    pub fn outcome(self) -> ServiceState {
+        match self {
+            Kill | Stop => ServiceState::Down,
+            Start | Thaw => ServiceState::Running,
+            Freeze => ServiceState::Frozen,
+        }
+    }
+
+    pub(crate) fn applies_to(self, state: ServiceState) -> bool {
+        match self {
+            Kill => state != ServiceState::Down,
+            Stop | Freeze => state == ServiceState::Running,
+            Start => state == ServiceState::Down,
+            Thaw => state == ServiceState::Frozen,
+        }
+    }
+
+    /// The same for PostgreSQL's processes.
+    pub(crate) fn power(self) -> PowerAction {
+        match self {
+            Kill => PowerAction::Kill,
+            Stop => PowerAction::Stop,
+            Start => PowerAction::Start,
+            Freeze => PowerAction::Freeze,
+            Thaw => PowerAction::Thaw,
+        }
+    }
+}
+
+/// The command that makes a service run again; None if it runs.
+pub(crate) fn repair_command(patroni: &Patroni, service: &Service) -> Option<Command> {
+    let action = match patroni.state_of(service)? {
+        ServiceState::Running => return None,
+        ServiceState::Frozen => Thaw,
+        ServiceState::Down => Start,
+    };
+    Some(Command::from(match service {
+        Service::Patroni(node) => PatroniCommand::Patroni(action, node.clone()),
+        Service::Etcd(number) => PatroniCommand::Etcd(action, EtcdMembers::One(*number)),
+    }))
+}
+
+impl PatroniCommand {
+    pub(crate) fn facts(&self) -> CommandFacts {
+        let with_effect = |effect, node| CommandFacts {
+            observed_on: NodeScope::TargetAndUpstream,
+            ..CommandFacts::with_process_effect(effect, node)
+        };
+        match self {
+            Self::Postgres(Freeze, node) => with_effect(ProcessEffect::Freezes, node),
+            Self::Postgres(Thaw, node) => with_effect(ProcessEffect::Thaws, node),
+            Self::Postgres(_, node) | Self::Patroni(Stop, node) => with_effect(ProcessEffect::Terminates, node),
+            Self::Patroni(_, node) => CommandFacts::naming_nodes(&[node]),
+            Self::Set(..) => CommandFacts {
+                configures: true,
+                ..CommandFacts::default()
+            },
+            Self::Etcd(..) | Self::Pause | Self::Resume | Self::Watchdog(_) | Self::SkipLease => {
+                CommandFacts::default()
+            }
+        }
+    }
+}

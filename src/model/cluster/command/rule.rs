@@ -1,0 +1,32 @@
+//! The commands for the synchronous rule, and for commits that wait for it.
+
+use crate::cluster::command::facts::CommandFacts;
+use crate::cluster::command::syntax::spellings;
+use crate::cluster::replication::sync_rule::SyncRule;
+
+/// A command about the synchronous rule.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RuleCommand {
+    Sync(SyncRule),
+    Cancel,
+    Terminate,
+}
+
+spellings! {
+    RuleCommand;
+    "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload":
+        [(rule..)] => Sync(rule);
+    "cancel" "" "cancel the commits that wait for a standby (they stay committed on the primary)":
+        [] => Cancel;
+    "terminate" "" "end the sessions whose commits wait for a standby":
+        [] => Terminate;
+}
+
+impl RuleCommand {
+    pub(crate) fn facts(&self) -> CommandFacts {
+        CommandFacts {
+            configures: matches!(self, Self::Sync(_)),
+            ..CommandFacts::default()
+        }
+    }
+}

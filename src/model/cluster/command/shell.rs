@@ -1,0 +1,57 @@
+//! The command `shell`.
+
+use crate::NodeName;
+use crate::cluster::command::Command;
+use crate::cluster::command::facts::{CommandFacts, NodeScope};
+use crate::cluster::command::syntax::spellings;
+
+/// How many of the last lines of a script's output reach the journal.
+const JOURNAL_LINES: usize = 4;
+
+/// A command for a node's shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShellCommand {
+    Run { node: NodeName, script: String },
+}
+
+spellings! {
+    ShellCommand;
+    "shell" "NODE SCRIPT" "run one line of sh on a node, as in `replab shell`; it fails unless its exit code is 0":
+        [node (script..)] => Run { node, script };
+}
+
+impl ShellCommand {
+    pub(crate) fn facts(&self) -> CommandFacts {
+        let Self::Run { node, .. } = self;
+        CommandFacts {
+            needs_engine: true,
+            observed_on: NodeScope::AllNodes,
+            ..CommandFacts::naming_nodes(&[node])
+        }
+    }
+
+    /// The last lines of an output, as one line for the journal.
+    pub fn summarize_output(output: &str) -> String {
+        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
+    }
+
+    /// Whether a text of the journal is a `shell` command or its output.
+    pub fn is_shown_in(text: &str) -> bool {
+        text.starts_with("shell ")
+            || ["`shell ", ": shell ", "; shell "]
+                .iter()
+                .any(|form| text.contains(form))
+    }
+}
+
+impl Command {
+    /// The line of `sh` that it runs.
+    pub fn shell_script(&self) -> Option<&str> {
+        if let Self::Shell(ShellCommand::Run { script, .. }) = self.split_group().1 {
+            Some(script)
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Command syntax: one table for each family gives its help, its parser and its `Display`.
+
+use crate::cluster::command::Command;
+use crate::cluster::command::arguments::ArgumentError;
+
+/// One verb of the table of commands.
+#[derive(Debug)]
+pub struct CommandSpec {
+    /// The first word.
+    pub verb: &'static str,
+    /// The arguments, as help shows them.
+    pub usage: &'static str,
+    /// What the command does, in one sentence.
+    pub help: &'static str,
+    /// Reads the arguments. The error says what is wrong with them.
+    pub(crate) parse: fn(&str) -> Result<Command, ArgumentError>,
+}
+
+/// Generates `SPELLINGS` and `Display` of a family. A row has the verb, its usage and its help, and then its forms:
+///
+/// ```text
+/// "rejoin" "NODE [rewind]" "rejoin a node":
+///     [node] => Rejoin { node, method: None };
+///     [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
+/// ```
+///
+/// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't
+/// compile. In a form a name stands for one word, and `(name..)` for the rest of the line, each by its type's
+/// `Argument` and `Display`. `if` limits what is read, and is followed by the message for a value beyond the limit. If
+/// no form fits, the error is that of the forms which read furthest.
+///
+/// A verb whose arguments are more than words names its parser with `by`. The arms under `display` write its variants.
+macro_rules! spellings {
+    (
+        $family:ident;
+        $($verb:literal $usage:literal $help:literal $(by $parser:tt)?:
+            $([$($part:tt)*] $(if $limit:expr, $beyond_limit:literal)? => $variant:ident $(($($fields:tt)*))? $({$($named:tt)*})?;)*
+        )*
+        $(display { $($pattern:pat => ($($format:tt)*),)* })?
+    ) => {
+        pub(crate) const SPELLINGS: &[$crate::cluster::command::CommandSpec] = &[$($crate::cluster::command::CommandSpec {
+            verb: $verb,
+            usage: $usage,
+            help: $help,
+            parse: |text| {
+                use $crate::cluster::command::arguments;
+                let forms: &[arguments::Form<$family>] = &[
+                    $(|text| {
+                        let words = arguments::ArgCursor(text);
+                        $(spellings!(read words $part);)*
+                        words.require_end()?;
+                        $(arguments::require($limit, $beyond_limit)?;)?
+                        Ok($family::$variant $(($($fields)*))? $({$($named)*})?)
+                    },)*
+                    $($parser)?
+                ];
+                arguments::parse_first_form(forms, text).map($family::into)
+            },
+        }),*];
+
+        impl std::fmt::Display for $family {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                match self {
+                    $($(Self::$variant $(($($fields)*))? $({$($named)*})? => {
+                        f.write_str($verb)?;
+                        $(write!(f, " {}", spellings!(value $part))?;)*
+                        Ok(())
+                    })*)*
+                    $($($pattern => write!(f, $($format)*),)*)?
+                }
+            }
+        }
+    };
+    (read $words:ident $word:literal) => { let $words = $words.skip_keyword($word)?; };
+    (read $words:ident ($name:ident..)) => { let ($name, $words) = $words.parse_remainder()?; };
+    (read $words:ident $name:ident) => { let ($name, $words) = $words.parse_next_word()?; };
+    (value ($name:ident..)) => { $name };
+    (value $part:tt) => { $part };
+}
+pub(crate) use spellings;

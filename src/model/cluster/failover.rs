@@ -1,0 +1,12 @@
+//! Failover and switchover: failure detection, election, promotion, and repointing of standbys and clients.
+
+pub(crate) mod client_failover;
+pub mod detector;
+pub mod downtime;
+pub mod election;
+pub mod handover;
+pub(crate) mod late_standbys;
+pub mod lineage;
+pub(crate) mod poll_standbys;
+pub(crate) mod promotion;
+pub mod promotion_check;

@@ -1,0 +1,270 @@
+//! A node becomes the primary: a timeline begins, and the writer and the heartbeat move there. `poll_standbys` has it
+//! elected.
+
+use crate::cluster::failover::handover::{Handover, Timeline};
+use crate::cluster::failover::late_standbys;
+use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
+use crate::cluster::nodes::roles;
+use crate::cluster::nodes::sample::Role;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::joined;
+use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
+
+/// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_guarantee`).
+const RULE_CHANGED: &str = "the rule had just changed";
+
+impl Group {
+    /// The handover that this operation does.
+    pub(super) fn handover_mut(&mut self, id: OpId) -> Option<&mut Handover> {
+        self.handovers.iter_mut().rev().find(|h| h.op == id)
+    }
+}
+
+/// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than
+/// promoting a small server.
+pub(crate) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
+    if !model.writer.follows {
+        return Vec::new();
+    }
+
+    let plan = WriterPlan {
+        target: Some(next.clone()),
+        paused: true,
+        ..model.writer.plan.clone()
+    };
+    vec![Effect::Writer(plan)]
+}
+
+/// Records how far a handover has come, and starts what follows.
+pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
+    let Some(h) = model.group.handover_mut(id) else {
+        return Vec::new();
+    };
+
+    match reached {
+        Milestone::Stopped => h.detected = Some(model.shared.now),
+        Milestone::Chosen(node) => {
+            h.elected = Some(model.shared.now);
+            if let Some(old) = h.old.clone() {
+                model.copy_history(&node, &old);
+            }
+            return prepare_writer(model.view(), &node);
+        }
+        Milestone::Followed => h.repointed = Some(model.shared.now),
+        Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
+        Milestone::Open(node) => {
+            h.promoted = Some(model.shared.now);
+            h.new = Some(node.clone());
+            let loss_risk = h.loss_risk.clone();
+            return become_primary(model, &node, loss_risk);
+        }
+    }
+    Vec::new()
+}
+
+/// Reports the unlogged tables that are empty on a promoted node.
+pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, listed: Result<Vec<String>, String>) {
+    const NAMED: usize = 5;
+    let tables = match listed {
+        Ok(tables) => tables,
+        Err(why) => {
+            let text = format!("any unlogged tables are empty on {node}, but the lab could not list them: {why}");
+            return model.log(Actor::Lab, Tone::Warn, text);
+        }
+    };
+
+    let more = if tables.len() > NAMED {
+        format!(" and {} more", tables.len() - NAMED)
+    } else {
+        String::new()
+    };
+
+    let (subject, has) = if tables.len() == 1 {
+        ("table", "has lost its")
+    } else {
+        ("tables", "have lost their")
+    };
+
+    let text = format!(
+        "the unlogged {subject} {}{more} {has} rows, if there were any: unlogged rows are not in the WAL, so {node} never received them",
+        joined(tables.iter().take(NAMED), ", ")
+    );
+    model.log(Actor::Lab, Tone::Warn, text);
+    if let Some(handover) = model.handover_mut(id) {
+        handover.unlogged_tables = tables;
+    }
+}
+
+/// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed
+/// writes) voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier
+/// ones. Nothing voids what Patroni promises in a synchronous mode.
+fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
+    let is_covered = model.rule_coverage.take_election_coverage();
+    if model.has_synchronous_patroni() {
+        if model.has_strict_patroni() {
+            model.ledger.resolve_guarantee(true);
+        }
+        return model.ledger.record_primary_change();
+    }
+
+    if !is_covered && loss_risk.is_none() {
+        model.ledger.void_guarantees(RULE_CHANGED);
+    }
+
+    model.ledger.record_primary_change();
+    if let Some(why) = loss_risk {
+        model.ledger.void_guarantees(&why);
+        model.unsafe_election.get_or_insert(why);
+    }
+}
+
+/// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,
+/// if so.
+pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
+    model.sampled_rule = None;
+    carry_over_guarantees(model, loss_risk);
+
+    let previous_target = model.write_target_name().cloned();
+    model.primary = Some(name.clone());
+    model.seen_promotion = None;
+    roles::set_upstream(model, name, None);
+    if let Some(sample) = model.node_mut(name).and_then(|node| node.sample.as_mut()) {
+        sample.role = Role::Primary;
+        sample.receiver = None;
+        sample.waiting.clear();
+    }
+
+    model.group.detector.reset(model.shared.now);
+    let mut effects = Vec::new();
+    // Under Patroni the clients wait for its check.
+    if model.writer.follows && model.patroni.is_none() {
+        model.writer.plan.target = Some(name.clone());
+        effects.push(Effect::Writer(model.writer.plan.clone()));
+    }
+
+    model.leave_waiting_behind(previous_target.as_ref());
+    if model.heartbeat {
+        model.heartbeat_since = model.shared.now;
+        effects.push(Effect::Heartbeat(Some(name.clone())));
+    }
+    effects
+}
+
+/// Records that a node began a timeline. It is taken to have been on the one before, even if no sample showed it there.
+/// Numbers aren't unique: two standbys promoted off one timeline use the same, and a node that rejoined in between may
+/// begin several with one number.
+pub fn start_timeline(
+    model: &mut ModelMut,
+    name: &NodeName,
+    timeline: u32,
+    parent_timeline: Option<u32>,
+    fork: Option<Lsn>,
+) {
+    let history = |model: Model| model.node(name).and_then(|n| n.history);
+    let known = history(model.view()).and_then(|at| model.timelines.get_mut(at));
+    if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
+        known.fork = known.fork.or(fork);
+        return;
+    }
+
+    // A standby whose log says that it can't follow has stayed on the timeline that it had.
+    if model.node(name).is_some_and(|n| !n.reported.forked) {
+        model.advance_history(name, timeline.saturating_sub(1));
+    }
+
+    let at = model.shared.now;
+    let parent_index = history(model.view());
+    let forked_off = parent_index.and_then(|at| model.timelines.get(at)).map(|t| t.id);
+    let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
+    let parent = forked_off
+        .or(parent_timeline)
+        .filter(|id| *id < timeline)
+        .or_else(older);
+
+    model.timelines.push(Timeline {
+        id: timeline,
+        parent,
+        fork,
+        node: name.clone(),
+        at,
+        parent_index,
+    });
+    model.group.set_history(name, Some(model.group.timelines.len() - 1));
+}
+
+/// Records the timeline and the rule of a new primary.
+pub fn record_promotion(
+    model: &mut ModelMut,
+    name: &NodeName,
+    timeline: u32,
+    fork: Option<Lsn>,
+    sync_standby_names: &str,
+) {
+    let sampled_timeline = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
+    start_timeline(model, name, timeline, sampled_timeline, fork);
+    if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
+        sample.timeline = timeline;
+        sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
+    }
+}
+
+/// A failover or switchover has succeeded.
+pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverResult) {
+    let Some(h) = model.group.handover_mut(id) else { return };
+    h.alone = result.followed.is_empty();
+    if h.alone {
+        h.repointed = None;
+    } else {
+        h.repointed.get_or_insert(model.shared.now);
+    }
+
+    let old = h.old.clone();
+    let Some(new) = h.new.clone() else { return };
+    record_promotion(model, &new, result.timeline, result.fork, &result.names);
+    for name in &result.followed {
+        roles::set_standby_of(model, name, &new);
+    }
+
+    let mut not_following: Vec<NodeName> = result.missed.iter().map(|(name, _)| name.clone()).collect();
+    if let Some(old) = old {
+        not_following.extend(late_standbys::unrepointed_standbys(model.view(), &old, &new));
+        late_standbys::record_unrepointed_standbys(model, &old, &new, &result.missed);
+    }
+    if let Some(h) = model.group.handover_mut(id) {
+        h.not_following.extend(not_following);
+    }
+
+    report_handover_timings(model);
+}
+
+/// The writer's first write was acknowledged on this node.
+pub fn record_first_acked_write(model: &mut ModelMut, node: &NodeName) {
+    let wanted = |h: &&mut Handover| h.new.as_ref() == Some(node) && h.promoted.is_some() && h.acked.is_none();
+    if let Some(h) = model.group.handovers.last_mut().filter(wanted) {
+        h.acked = Some(model.shared.now);
+        // Whether other standbys follow is known only at the end of the handover.
+        if model.view().active_handover().is_none() {
+            report_handover_timings(model);
+        }
+    }
+}
+
+fn report_handover_timings(model: &mut ModelMut) {
+    let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else {
+        return;
+    };
+    if let Some(sentence) = h.timing_summary() {
+        h.reported = true;
+        model.log(Actor::Lab, Tone::Good, sentence);
+    }
+}
+
+/// A handover has failed: the writer goes back to where it was.
+pub fn on_handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
+    let Some(h) = model.handover_mut(id) else {
+        return Vec::new();
+    };
+    h.failed = Some(why.to_owned());
+    h.waits_for.clear();
+    vec![Effect::Writer(model.writer.plan.clone())]
+}

@@ -1,0 +1,196 @@
+//! The faults of a group now: of its nodes, of its links, and a second primary.
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::archive::segment::Segment;
+use crate::cluster::network::links::{LinkEnd, LinkFault, LinkFaultKind};
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::nodes::standby_settings::PauseReason;
+use crate::cluster::nodes::topology::RegionName;
+use crate::cluster::patroni::{Member, Service, ServiceState};
+use crate::{Group, Lab, Model, Node, NodeName};
+
+/// A fault in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fault {
+    /// A fault of a link.
+    Link(LinkFault),
+    /// Every link of a node (or of the clients) is cut, both ways.
+    Isolated(LinkEnd),
+    /// Every link between a region and all others is cut; with two regions in the lab, both are named.
+    CutOff(Vec<RegionName>),
+    Frozen(NodeName),
+    Down(NodeName),
+    /// The user has paused replay on a standby.
+    ReplayPaused(NodeName),
+    /// PostgreSQL has paused replay on a standby, and why: "max_connections 150 < 300 on p".
+    ReplayStopped(NodeName, String),
+    /// A standby has paused at its recovery target. `heal` leaves it there.
+    AtRecoveryTarget(NodeName),
+    /// A second primary of the same cluster runs: two histories diverge.
+    Rival(NodeName),
+    /// `archive fail` has broken a node's `archive_command`.
+    ArchiveFails(NodeName),
+    /// `archive lose` has taken a segment out of the archive.
+    SegmentLost(Segment),
+    /// A Patroni or a member of etcd is down or frozen.
+    Service(Service, ServiceState),
+}
+
+impl Fault {
+    /// Whether it keeps this node's server from working.
+    pub(crate) fn stops(&self, node: &NodeName) -> bool {
+        matches!(self, Self::Down(name) | Self::Frozen(name) if name == node)
+    }
+}
+
+impl Group {
+    fn is_rival_primary(&self, node: &Node) -> bool {
+        let same = self.has_own_system_identifier(node);
+        same && node.is_primary_now() && self.primary.as_ref().is_some_and(|p| *p != node.name)
+    }
+
+    /// Other primaries of this cluster that run besides the lab's: a split brain.
+    pub fn rival_primaries(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|n| n.is_running() && self.is_rival_primary(n))
+    }
+
+    /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen
+    /// accepts no writes.
+    pub fn split_brain_primaries(&self) -> Option<Vec<&NodeName>> {
+        let runs = |n: &&Node| n.is_running() && n.is_primary_now();
+        let all: Vec<&NodeName> = self
+            .primary_node()
+            .filter(runs)
+            .into_iter()
+            .chain(self.rival_primaries())
+            .map(|n| &n.name)
+            .collect();
+        (all.len() > 1).then_some(all)
+    }
+}
+
+impl Model<'_> {
+    /// Faults of links; a node or a region that is cut off from all others is one fault.
+    fn active_link_faults(self) -> Vec<Fault> {
+        // This runs at every message, and mostly no link has a fault.
+        if self.shared.links.is_healthy() {
+            return Vec::new();
+        }
+
+        let regions = self.shared.regions.isolated_regions(&self.shared.links);
+        let by_region =
+            |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
+        let isolated = if regions.is_empty() {
+            self.shared.links.isolated_ends(self.linked_nodes().into_iter())
+        } else {
+            Vec::new()
+        };
+
+        let is_covered = |f: &LinkFault| {
+            let whole = by_region(&f.from, &f.to) || isolated.contains(&f.from) || isolated.contains(&f.to);
+            f.both && f.kind == LinkFaultKind::Cut && whole
+        };
+        let rest = self
+            .shared
+            .links
+            .faults()
+            .into_iter()
+            .filter(|f| !is_covered(f))
+            .map(Fault::Link)
+            .collect::<Vec<_>>();
+        let regions = regions
+            .iter()
+            .map(|(names, _)| Fault::CutOff(names.iter().map(|name| (*name).clone()).collect()));
+        regions
+            .chain(isolated.iter().cloned().map(Fault::Isolated))
+            .chain(rest)
+            .collect()
+    }
+
+    /// The faults of this group's nodes and archive, and of all links.
+    pub fn faults(self) -> Vec<Fault> {
+        self.active_link_faults()
+            .into_iter()
+            .chain(self.group.node_faults())
+            .chain(self.group.archive_faults())
+            .chain(self.service_faults())
+            .collect()
+    }
+
+    /// The services that don't run. A Patroni that has stopped with its PostgreSQL is a part of that node's fault.
+    fn service_faults(self) -> Vec<Fault> {
+        let Some(patroni) = &self.patroni else {
+            return Vec::new();
+        };
+
+        let is_fault = |(service, state): &(Service, ServiceState)| match service {
+            _ if *state == ServiceState::Running => false,
+            Service::Patroni(name) => !patroni
+                .member(name)
+                .is_some_and(|member| self.is_stopped_with_node(member)),
+            Service::Etcd(_) => true,
+        };
+        let stopped = patroni.services().filter(is_fault);
+        stopped.map(|(service, state)| Fault::Service(service, state)).collect()
+    }
+
+    /// The faults of the whole lab, those of [`Self::faults`] first.
+    pub fn lab_faults(self) -> Vec<Fault> {
+        let others = self
+            .shared
+            .node_faults
+            .iter()
+            .filter(|(group, _)| *group != self.number);
+        self.faults()
+            .into_iter()
+            .chain(others.map(|(_, fault)| fault.clone()))
+            .collect()
+    }
+}
+
+impl Lab {
+    /// Lets each of several groups see the faults of the others.
+    pub(crate) fn share_node_faults(&mut self) {
+        if self.group_count() > 1 {
+            let faults = self
+                .groups
+                .iter()
+                .flat_map(|group| group.node_faults().map(|fault| (group.number, fault)));
+            self.shared.node_faults = faults.collect();
+        }
+    }
+}
+
+impl Group {
+    fn node_faults(&self) -> impl Iterator<Item = Fault> {
+        self.nodes.iter().filter_map(|n| match n.state {
+            NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
+            // Its restore has failed, and is about to remove it.
+            NodeState::Exited(_) if n.is_restored && n.sample.is_none() => None,
+            NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
+            // A restored copy is meant to pause at its target, so that is no fault.
+            NodeState::Created | NodeState::Running | NodeState::Unknown if n.is_restored => None,
+            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
+                Some(Fault::Rival(n.name.clone()))
+            }
+            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.replay_pause_reason(n)? {
+                PauseReason::User => Some(Fault::ReplayPaused(n.name.clone())),
+                PauseReason::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
+                PauseReason::Target => Some(Fault::AtRecoveryTarget(n.name.clone())),
+                PauseReason::Unknown => None,
+            },
+        })
+    }
+}
+
+impl<'a> Model<'a> {
+    /// Whether a Patroni is down or frozen, and its PostgreSQL is too.
+    pub(crate) fn is_stopped_with_node(self, member: &Member) -> bool {
+        self.node(&member.name).is_some_and(|node| match member.process {
+            ServiceState::Running => false,
+            ServiceState::Frozen => node.is_frozen(),
+            ServiceState::Down => node.is_down(),
+        })
+    }
+}

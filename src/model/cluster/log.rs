@@ -1,0 +1,6 @@
+//! The logs of the servers. `logged_errors` keeps the errors of a server's current run, and `known_errors` has the
+//! common ones.
+
+pub mod known_errors;
+pub mod logged_errors;
+pub(crate) mod pattern;

@@ -1,0 +1,89 @@
+//! The errors that people commonly meet, each with an explanation and the real commands that fix it.
+//! `tests/postgres/causes` provokes each row on real servers, and runs its commands.
+
+use crate::cluster::log::logged_errors::Activity;
+use crate::cluster::log::pattern::{self, Values};
+
+mod table;
+
+pub use table::KNOWN_ERRORS;
+pub(crate) use table::{COMMENT_OUT_TARGET, REBUILD};
+
+/// The node in whose shell a command is typed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shell {
+    /// The node that has logged the error.
+    Own,
+    /// The same, but only while its server runs.
+    OwnIfRunning,
+    /// Its upstream, or the publisher of the subscription.
+    Upstream,
+    /// The primary of its cluster.
+    Primary,
+}
+
+/// A row of the table. Its texts may have holes: those of the pattern that matched, and these.
+///
+/// - `{node}` has logged the error, and logs in at `{upstream}` as `{user}`.
+/// - `{source}` is the node that it should follow, and `{SOURCE}` the same as in `$P_HOST`.
+/// - `{subscription}` is in `{database}`, and connects to `{source_database}`. Its failed transaction ends at `{lsn}`.
+#[derive(Debug)]
+pub struct KnownError {
+    /// Its name in `replab status --json`.
+    pub name: &'static str,
+    pub activity: Activity,
+    /// Its SQLSTATE, where that tells it from others. An error with another one doesn't match.
+    pub sqlstate: Option<&'static str>,
+    /// One of these must occur in its lines. Without any, the SQLSTATE alone decides.
+    pub patterns: &'static [&'static str],
+    /// How its message begins, if PostgreSQL logs it as LOG or WARNING.
+    pub notices: &'static [&'static str],
+    /// Whether it may end without anybody's help, so that waiting is of use.
+    pub may_pass: bool,
+    pub explanation: &'static str,
+    /// Whether `commands` only show what is wrong, because the fix depends on what they show.
+    pub only_inspects: bool,
+    pub commands: &'static [(Shell, &'static str)],
+    /// The lab's own command that fixes it.
+    pub lab_command: Option<&'static str>,
+    /// The row that counts instead if the node isn't a standby or a primary of the cluster, but is being restored.
+    pub in_a_restore: Option<&'static Self>,
+}
+
+impl KnownError {
+    /// Whether its fix replaces the node's data.
+    pub fn needs_rebuild(&self) -> bool {
+        self.commands == REBUILD
+    }
+
+    fn values_in(&self, sqlstate: Option<&str>, text: &str) -> Option<Values> {
+        if self.sqlstate.zip(sqlstate).is_some_and(|(own, logged)| own != logged) {
+            return None;
+        }
+
+        let mut patterns = self.patterns.iter().chain(self.notices);
+        let values = patterns.find_map(|pattern| pattern::find(pattern, text));
+        let has_same_sqlstate = self.sqlstate.is_some() && self.sqlstate == sqlstate;
+        match values {
+            None if self.patterns.is_empty() && has_same_sqlstate => Some(Values::new()),
+            values => values,
+        }
+    }
+}
+
+/// The first row that matches an error's lines, and the values of its holes.
+pub(crate) fn find(activity: Activity, sqlstate: Option<&str>, text: &str) -> Option<(&'static KnownError, Values)> {
+    let mut rows = KNOWN_ERRORS.iter().filter(|row| row.activity == activity);
+    rows.find_map(|row| Some((row, row.values_in(sqlstate, text)?)))
+}
+
+/// The row for the error with which a server has refused the lab or its clients.
+pub fn find_client_error(text: &str) -> Option<&'static KnownError> {
+    find(Activity::Serving, None, text).map(|(known, _)| known)
+}
+
+/// The activity that a LOG or a WARNING reports as failing; None for all others.
+pub(crate) fn activity_of_notice(text: &str) -> Option<Activity> {
+    let is_notice_of = |row: &&KnownError| row.notices.iter().any(|start| text.starts_with(start));
+    KNOWN_ERRORS.iter().find(is_notice_of).map(|row| row.activity)
+}

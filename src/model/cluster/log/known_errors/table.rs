@@ -1,0 +1,602 @@
+//! The table of known errors. Of the rows of an activity, the first that matches counts.
+//!
+//! A WAL receiver passes on its upstream's errors as text, under a SQLSTATE of its own, and most errors of a start are
+//! XX000. So most rows need a pattern. Newer versions put names of settings in quotes, which the patterns leave out.
+
+use super::KnownError;
+use super::Shell::{self, Own, OwnIfRunning, Primary, Upstream};
+use crate::cluster::log::logged_errors::Activity;
+
+const STREAMING: KnownError = KnownError {
+    name: "",
+    activity: Activity::Streaming,
+    sqlstate: None,
+    patterns: &[],
+    notices: &[],
+    may_pass: false,
+    explanation: "",
+    only_inspects: false,
+    commands: &[],
+    lab_command: None,
+    in_a_restore: None,
+};
+const RUNNING: KnownError = KnownError {
+    activity: Activity::Running,
+    ..STREAMING
+};
+const SERVING: KnownError = KnownError {
+    activity: Activity::Serving,
+    ..STREAMING
+};
+const ARCHIVING: KnownError = KnownError {
+    activity: Activity::Archiving,
+    ..STREAMING
+};
+const APPLY: KnownError = KnownError {
+    activity: Activity::Apply,
+    ..STREAMING
+};
+
+const START: (Shell, &str) = (Own, "pg_ctl start");
+
+/// The lab's replication role has its password in `~/.pgpass`.
+const REPOINT: &[(Shell, &str)] = &[(
+    Own,
+    r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl application_name={node}'" -c "SELECT pg_reload_conf()""#,
+)];
+const FOLLOW: Option<&str> = Some("follow {node} {source}");
+
+/// The old data directory may have the only copy of some rows, so it is kept. It is copied, because on fuse-overlayfs
+/// `mv` can bring back the files of a container's image.
+pub const REBUILD: &[(Shell, &str)] = &[
+    (OwnIfRunning, "pg_ctl stop"),
+    (Own, "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && rm -r $PGDATA/*"),
+    (
+        Own,
+        "pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d application_name={node} -D $PGDATA -R -c fast",
+    ),
+    (Own, r#"echo "primary_slot_name = ''" >> $PGDATA/postgresql.auto.conf"#),
+    START,
+];
+const REJOIN: Option<&str> = Some("rejoin {node}");
+
+pub const COMMENT_OUT_TARGET: &str =
+    "sed -E -i.bak '/^recovery_target(_time|_name|_lsn|_xid)?[ =]/s/^/#/' $PGDATA/postgresql*.conf";
+const REMOVE_TARGET: &[(Shell, &str)] = &[(Own, COMMENT_OUT_TARGET), START];
+
+const COMMENT_OUT_LINE: &[(Shell, &str)] = &[(Own, "sed -i.bak '{line}s/^/#/' {file}"), START];
+
+const SET_ARCHIVE_COMMAND: &[(Shell, &str)] = &[(
+    Own,
+    r#"psql -c "ALTER SYSTEM SET archive_command = 'test -f $ARCHIVE/%f || cp %p $ARCHIVE/%f; cmp %p $ARCHIVE/%f'" -c "SELECT pg_reload_conf()""#,
+)];
+
+/// All rows.
+#[rustfmt::skip]
+pub const KNOWN_ERRORS: &[KnownError] = &[
+    // The WAL receiver can't connect.
+    KnownError {
+        name: "hba-no-entry",
+        patterns: &[r#"no pg_hba.conf entry for replication connection from host "{host}", user "{user}""#],
+        explanation: "No line in the pg_hba.conf of {upstream} admits {user} for replication. The database `all` doesn't include replication.",
+        commands: &[
+            (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            (Upstream, "pg_ctl reload"),
+        ],
+        ..STREAMING
+    },
+    KnownError {
+        name: "hba-reject",
+        patterns: &["pg_hba.conf rejects replication connection"],
+        explanation: "A `reject` line in the pg_hba.conf of {upstream} matches first. Later lines don't count.",
+        commands: &[
+            (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
+            (Upstream, "pg_ctl reload"),
+        ],
+        ..STREAMING
+    },
+    KnownError {
+        name: "password-changed",
+        patterns: &[r#"password authentication failed for user "replab_repl"{_}password retrieved from file"#],
+        explanation: "The password of replab_repl on {upstream} is no longer the one in the password file of {node}. Put the new one into \
+            that file on every standby. Or give the role its old password again, as this command does.",
+        commands: &[(
+            Primary,
+            r#"psql -c "SET synchronous_commit = local" -c "ALTER ROLE replab_repl PASSWORD '$(grep -m 1 :replab_repl: ~/.pgpass | cut -d: -f5)'""#,
+        )],
+        ..STREAMING
+    },
+    KnownError {
+        name: "wrong-password",
+        patterns: &[r#"password authentication failed for user "{user}""#],
+        explanation: "{upstream} has another password for {user}, or no such role. {node} takes its password from primary_conninfo, else from \
+            its password file. If the role's password was changed, put the new one there.",
+        commands: REPOINT,
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+    KnownError {
+        name: "no-password",
+        patterns: &["no password supplied"],
+        explanation: "{upstream} asks for a password, and {node} has none for this user. A password file is ignored unless its mode is 0600.",
+        commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+    KnownError {
+        name: "no-replication-attribute",
+        patterns: &["replication role to start walsender", "permission denied to start WAL sender"],
+        explanation: "The role that {node} logs in with lacks the attribute REPLICATION.",
+        commands: &[(Primary, r#"psql -c "SET synchronous_commit = local" -c "ALTER ROLE {user} REPLICATION""#)],
+        ..STREAMING
+    },
+    KnownError {
+        name: "no-login-attribute",
+        patterns: &[r#"role "{user}" is not permitted to log in"#],
+        explanation: "The role {user} lacks the attribute LOGIN. CREATE USER gives it, and CREATE ROLE doesn't.",
+        commands: &[(Primary, r#"psql -c "SET synchronous_commit = local" -c "ALTER ROLE {user} LOGIN""#)],
+        ..STREAMING
+    },
+    KnownError {
+        name: "no-free-wal-sender",
+        patterns: &["number of requested standby connections exceeds"],
+        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one, and raising \
+            max_wal_senders needs a restart.",
+        commands: &[(Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = 40""#), (Upstream, "pg_ctl restart")],
+        ..STREAMING
+    },
+    KnownError {
+        name: "connection-refused",
+        patterns: &["failed: Connection refused"],
+        may_pass: true,
+        explanation: "No server listens at the host and port in the primary_conninfo of {node}.",
+        commands: REPOINT,
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+    KnownError {
+        name: "unknown-host",
+        patterns: &["could not translate host name"],
+        explanation: "The host name in the primary_conninfo of {node} is unknown there.",
+        commands: REPOINT,
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+    KnownError {
+        name: "conninfo-syntax",
+        patterns: &["in connection info string", "invalid connection option"],
+        explanation: "The primary_conninfo of {node} is no connection string. It has the form host=… port=… user=….",
+        commands: REPOINT,
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+    KnownError {
+        name: "ssl-required",
+        patterns: &["server does not support SSL"],
+        explanation: "The primary_conninfo of {node} requires TLS by its sslmode, and {upstream} has ssl = off.",
+        commands: REPOINT,
+        lab_command: FOLLOW,
+        ..STREAMING
+    },
+
+    // The WAL receiver connects, and gets no WAL.
+    KnownError {
+        name: "slot-missing",
+        patterns: &[r#"replication slot "{slot}" does not exist"#],
+        explanation: "The primary_slot_name of {node} is {slot}, and {upstream} has no such slot. Slots are not replicated, but pg_basebackup \
+            and pg_rewind copy that setting.",
+        commands: &[(Upstream, r#"psql -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#)],
+        ..STREAMING
+    },
+    KnownError {
+        name: "slot-active",
+        patterns: &[r#"replication slot "{slot}" is active for PID"#],
+        may_pass: true,
+        explanation: "Another connection uses the slot {slot}. If that is another standby, {node} needs a slot of its own, or none. An earlier \
+            connection of {node} ends after wal_sender_timeout.",
+        commands: &[(Own, r#"psql -c "ALTER SYSTEM SET primary_slot_name = ''" -c "SELECT pg_reload_conf()""#)],
+        ..STREAMING
+    },
+    KnownError {
+        name: "wal-removed",
+        patterns: &["has already been removed", "can no longer access replication slot"],
+        explanation: "{upstream} has removed WAL that {node} still needs: no slot kept it, or the slot exceeded max_slot_wal_keep_size. Unless an \
+            archive has that WAL, {node} needs a new base backup.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+    KnownError {
+        name: "other-cluster",
+        patterns: &["database system identifier differs between the primary and standby"],
+        explanation: "{node} and {upstream} come from different runs of initdb. A standby must begin as a base backup of its primary.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+    KnownError {
+        name: "timeline-ahead",
+        patterns: &["of the primary is behind recovery timeline"],
+        explanation: "{node} is on a newer timeline than {upstream}: it was promoted, or has followed a server that was. It can't go back \
+            without pg_rewind or a new base backup.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+    KnownError {
+        name: "timeline-forked",
+        patterns: &["is not in this server's history"],
+        notices: &["new timeline "],
+        explanation: "{node} has WAL from after the point at which the timeline of {upstream} forked off. It can't follow without pg_rewind or \
+            a new base backup.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+    KnownError {
+        name: "standby-ahead",
+        patterns: &["is ahead of the WAL flush position of this server"],
+        may_pass: true,
+        explanation: "{node} has more WAL than {upstream}. Unless {upstream} is a standby that is catching up, their histories differ.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+    KnownError {
+        name: "invalid-record",
+        activity: Activity::Replay,
+        notices: &["record with incorrect prev-link", "invalid resource manager ID", "incorrect resource manager data checksum"],
+        may_pass: true,
+        explanation: "The WAL that {node} receives doesn't continue its own. That happens after it has run as a primary, or if its files are damaged.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..STREAMING
+    },
+
+    // Recovery ends the server.
+    KnownError {
+        name: "setting-below-primary",
+        patterns: &["DETAIL: {setting} = {_} is a lower setting than on the primary server, where its value was {value}."],
+        explanation: "A standby's {setting} must be at least its primary's. Raise it on the standbys first.",
+        commands: &[(Own, "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
+        lab_command: Some("raise {node}"),
+        ..RUNNING
+    },
+    KnownError {
+        name: "timeline-not-a-child",
+        patterns: &["is not a child of this server's history", "does not contain minimum recovery point"],
+        explanation: "{node} has found the history file of a timeline that forked off before its own position. It can't follow that timeline \
+            without pg_rewind or a new base backup.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        in_a_restore: Some(&KnownError {
+            name: "timeline-not-a-child",
+            explanation: "A restore follows the newest timeline in the archive, and that one forked off before the backup of {node}: an \
+                earlier restore may have archived it. With `current`, {node} stays on the backup's timeline.",
+            commands: &[(Own, r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#), START],
+            ..RUNNING
+        }),
+        ..RUNNING
+    },
+    KnownError {
+        name: "target-not-reached",
+        patterns: &["recovery ended before configured recovery target was reached"],
+        explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or the archive lacks a segment. Without a \
+            target, {node} replays all that there is, and ends recovery.",
+        commands: REMOVE_TARGET,
+        ..RUNNING
+    },
+    KnownError {
+        name: "target-before-backup",
+        patterns: &["requested recovery stop point is before consistent recovery point"],
+        explanation: "The recovery target is older than the end of the backup, and recovery only goes forward. Restore an older backup. Without \
+            a target, {node} replays all that there is; unless it is a standby, it then ends recovery.",
+        commands: REMOVE_TARGET,
+        ..RUNNING
+    },
+    KnownError {
+        name: "several-targets",
+        patterns: &["multiple recovery targets specified"],
+        explanation: "The files of {node} set more than one recovery target, and at most one is allowed. These commands remove all of them.",
+        commands: REMOVE_TARGET,
+        ..RUNNING
+    },
+    KnownError {
+        name: "shutdown-at-target",
+        notices: &["shutdown at recovery target"],
+        explanation: "With recovery_target_action = shutdown, {node} shuts down at its recovery target, at each start.",
+        commands: REMOVE_TARGET,
+        ..RUNNING
+    },
+    KnownError {
+        name: "target-timeline-missing",
+        patterns: &["recovery target timeline {timeline} does not exist"],
+        explanation: "recovery_target_timeline is {timeline}, and neither pg_wal nor the archive has that timeline's history file.",
+        commands: &[(Own, r#"echo "recovery_target_timeline = 'latest'" >> $PGDATA/postgresql.auto.conf"#), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "restore-command-missing",
+        patterns: &["must specify {_}restore_command"],
+        explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends in a promotion. For a standby, \
+            the file is standby.signal.",
+        commands: &[(Own, r#"echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "recovery-conf",
+        patterns: &[r#"using recovery command file "recovery.conf" is not supported"#],
+        explanation: "Since PostgreSQL 12 the settings of recovery.conf belong in postgresql.conf, and an empty file standby.signal makes a standby.",
+        commands: &[(Own, "mv $PGDATA/recovery.conf $PGDATA/recovery.conf.old"), (Own, "touch $PGDATA/standby.signal"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "checkpoint-missing",
+        patterns: &["could not locate required checkpoint record", "could not locate a valid checkpoint record", "required WAL directory"],
+        explanation: "The WAL that {node} needs to start is not in pg_wal: it was deleted, or the backup was taken without it and no \
+            restore_command finds it. Removing backup_label or running pg_resetwal would start {node} with damaged data.",
+        commands: REBUILD,
+        lab_command: REJOIN,
+        ..RUNNING
+    },
+
+    // The postmaster doesn't start, or ends.
+    KnownError {
+        name: "unknown-setting",
+        patterns: &[r#"unrecognized configuration parameter "{setting}" in file "{file}" line {line}"#],
+        explanation: "This version of PostgreSQL has no setting {setting}. A reload only logs that, and the next start fails.",
+        commands: COMMENT_OUT_LINE,
+        ..RUNNING
+    },
+    KnownError {
+        name: "settings-syntax",
+        patterns: &[r#"syntax error in file "{file}" line {line},"#],
+        explanation: "Line {line} of the file is not of the form name = value. A value with blanks or signs needs single quotes.",
+        commands: COMMENT_OUT_LINE,
+        ..RUNNING
+    },
+    KnownError {
+        name: "invalid-setting",
+        patterns: &[r#"parameter "{setting}"{_}configuration file "{file}" contains errors"#],
+        explanation: "The value of {setting} is invalid. A reload only logs that, and the next start fails.",
+        commands: &[(Own, "sed -i.bak '/^{setting}[ =]/s/^/#/' {file}"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "hba-syntax",
+        patterns: &[r#"line {line} of configuration file "{file}"{_}could not load"#],
+        explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs that and keeps the old lines, and the next start fails.",
+        commands: COMMENT_OUT_LINE,
+        ..RUNNING
+    },
+    KnownError {
+        name: "wal-level-too-low",
+        patterns: &["> 0) requires", "WAL archival cannot be enabled when", r#"" exists, but "#],
+        explanation: "wal_level is too low for the WAL senders, the archiving or a slot of {node}.",
+        commands: &[(Own, "echo 'wal_level = logical' >> $PGDATA/postgresql.auto.conf"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "library-name-empty",
+        sqlstate: Some("58P01"),
+        patterns: &[r#"could not access file """#],
+        explanation: "ALTER SYSTEM SET shared_preload_libraries = '' writes a list with one empty name. RESET would have emptied the list.",
+        commands: &[(Own, "sed -i.bak '/^shared_preload_libraries/d' $PGDATA/postgresql.auto.conf"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "library-missing",
+        sqlstate: Some("58P01"),
+        patterns: &[r#"could not access file "{library}""#],
+        explanation: "shared_preload_libraries names {library}, which isn't installed on {node}.",
+        commands: &[(Own, r#"echo "shared_preload_libraries = ''" >> $PGDATA/postgresql.auto.conf"#), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "data-directory-permissions",
+        patterns: &["has invalid permissions"],
+        explanation: "Other users have access to the data directory of {node}. PostgreSQL accepts only the modes 0700 and 0750.",
+        commands: &[(Own, "chmod 700 $PGDATA"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "port-in-use",
+        patterns: &["could not bind {_}Address already in use"],
+        explanation: "Another program listens on the port of {node}, most often another PostgreSQL. Find it, and stop it.",
+        only_inspects: true,
+        commands: &[(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
+        ..RUNNING
+    },
+    KnownError {
+        name: "lock-file-damaged",
+        patterns: &[r#"lock file "postmaster.pid" is empty"#, "bogus data in lock file"],
+        explanation: "postmaster.pid is empty or damaged, as after a crash of the machine. Remove it only if no server runs in that directory.",
+        commands: &[(Own, "rm $PGDATA/postmaster.pid"), START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "lock-file-removed",
+        notices: &["performing immediate shutdown because data directory lock file is invalid"],
+        explanation: "postmaster.pid was removed or replaced while the server ran. PostgreSQL notices that within a minute, and shuts down.",
+        commands: &[START],
+        ..RUNNING
+    },
+    KnownError {
+        name: "other-version",
+        patterns: &["database files are incompatible with server"],
+        explanation: "The data directory of {node} is of another major version than its programs. A standby needs its primary's major version.",
+        only_inspects: true,
+        commands: &[(Own, "cat $PGDATA/PG_VERSION; postgres --version")],
+        ..RUNNING
+    },
+
+    // The server runs, and refuses the lab or its clients.
+    KnownError {
+        name: "hot-standby-off",
+        patterns: &["the database system is not accepting connections"],
+        explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
+        commands: &[(Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf"), (Own, "pg_ctl restart")],
+        ..SERVING
+    },
+    KnownError {
+        name: "still-recovering",
+        patterns: &["the database system is starting up", "the database system is not yet accepting connections"],
+        may_pass: true,
+        explanation: "{node} accepts connections once recovery has reached a consistent state. It has much WAL to replay, or waits for \
+            WAL. A restore_command that hangs logs nothing, and has no timeout.",
+        only_inspects: true,
+        commands: &[(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
+        ..SERVING
+    },
+    KnownError {
+        name: "hba-no-entry-for-clients",
+        patterns: &["no pg_hba.conf entry for host"],
+        explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
+        commands: &[(Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        ..SERVING
+    },
+    KnownError {
+        name: "read-only",
+        patterns: &["in a read-only transaction"],
+        explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role. A \
+            session keeps the value that its database or role had when it began.",
+        commands: &[
+            (Own, r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#),
+            (Own, r#"psql -d postgres -c "ALTER DATABASE lab RESET default_transaction_read_only" -c "ALTER ROLE replab_writer RESET default_transaction_read_only""#),
+            (Own, r#"psql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'replab_writer'""#),
+        ],
+        ..SERVING
+    },
+    KnownError {
+        name: "clients-table-missing",
+        patterns: &[r#"relation "replab.writes" does not exist"#],
+        explanation: "The table that the lab's clients write to was dropped or renamed. Standbys replay that too.",
+        only_inspects: true,
+        commands: &[(Own, r"psql -c '\dt *.write*'")],
+        lab_command: Some("reset"),
+        ..SERVING
+    },
+
+    // The archiver.
+    KnownError {
+        name: "archiver-ends",
+        patterns: &["FATAL: archive command "],
+        explanation: "archive_command isn't found, can't be run or has crashed. That ends the archiver, and pg_stat_archiver counts no \
+            failure. {node} keeps its WAL, and starts a new archiver within about a minute.",
+        commands: SET_ARCHIVE_COMMAND,
+        ..ARCHIVING
+    },
+    KnownError {
+        name: "archive-command-fails",
+        notices: &["archive command failed with exit code", "archive command was terminated"],
+        explanation: "archive_command fails, so {node} keeps the segment and all later ones in pg_wal, and tries again each minute. If the archive has \
+            another file of that name, a second cluster archives into the same directory.",
+        commands: SET_ARCHIVE_COMMAND,
+        ..ARCHIVING
+    },
+    KnownError {
+        name: "archive-command-missing",
+        notices: &["archive_mode enabled, yet", r#""archive_mode" enabled, yet"#],
+        explanation: "archive_mode is on and archive_command is empty, so {node} keeps all its WAL until there is a command.",
+        commands: SET_ARCHIVE_COMMAND,
+        ..ARCHIVING
+    },
+
+    // The workers of a subscription.
+    KnownError {
+        name: "column-missing",
+        sqlstate: Some("55000"),
+        patterns: &[r#"target relation "{table}" is missing replicated column{_}"{column}""#],
+        explanation: "{table} has a column {column} on {upstream} and not on {node}: logical replication doesn't carry DDL. Once the column is \
+            there, the worker continues and nothing is lost.",
+        commands: &[(
+            Own,
+            r#"type=$(psql -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d {source_database} -Atc "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = '{table}'::regclass AND attname = '{column}'"); psql -d {database} -c "ALTER TABLE {table} ADD COLUMN {column} $type""#,
+        )],
+        ..APPLY
+    },
+    KnownError {
+        name: "table-missing",
+        sqlstate: Some("55000"),
+        patterns: &[r#"logical replication target relation "{table}" does not exist"#],
+        explanation: "{upstream} publishes {table}, and {node} has no such table: logical replication doesn't carry DDL.",
+        commands: &[
+            (Own, "pg_dump -h ${SOURCE}_HOST -p ${SOURCE}_PORT -s -O -t {table} {source_database} | psql -d {database}"),
+            (Own, r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} REFRESH PUBLICATION""#),
+        ],
+        ..APPLY
+    },
+    KnownError {
+        name: "replica-identity-missing",
+        sqlstate: Some("55000"),
+        patterns: &[r#"target relation "{table}" has neither REPLICA IDENTITY index nor PRIMARY KEY"#],
+        explanation: "{table} has no key on {node} by which to find the row of an UPDATE or a DELETE. Give it the key that it has on {upstream}.",
+        only_inspects: true,
+        commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
+        ..APPLY
+    },
+    KnownError {
+        name: "duplicate-key-in-copy",
+        sqlstate: Some("23505"),
+        patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
+        explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
+            to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again. If the table is empty, \
+            look for a unique index on it that {upstream} lacks.",
+        only_inspects: true,
+        commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
+        ..APPLY
+    },
+    KnownError {
+        name: "duplicate-key",
+        sqlstate: Some("23505"),
+        explanation: "{node} has a row of its own with the key of a row from {upstream}. Delete or change that row, and the worker continues. \
+            Or skip the transaction from {upstream}: all its changes are then missing on {node}.",
+        commands: &[(Own, r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} SKIP (lsn = '{lsn}')""#)],
+        ..APPLY
+    },
+    KnownError {
+        name: "not-null-violation",
+        sqlstate: Some("23502"),
+        patterns: &[r#"null value in column "{column}"{_}target relation "{table}""#],
+        explanation: "{column} is NOT NULL on {node}, and a row from {upstream} has no value for it.",
+        commands: &[(Own, r#"psql -d {database} -c "ALTER TABLE {table} ALTER {column} DROP NOT NULL""#)],
+        ..APPLY
+    },
+    KnownError {
+        name: "check-violation",
+        sqlstate: Some("23514"),
+        patterns: &[r#"violates check constraint "{constraint}"{_}target relation "{table}""#],
+        explanation: "A row from {upstream} violates the constraint {constraint}, which {table} has on {node}.",
+        commands: &[(Own, r#"psql -d {database} -c "ALTER TABLE {table} DROP CONSTRAINT {constraint}""#)],
+        ..APPLY
+    },
+    KnownError {
+        name: "no-free-worker",
+        notices: &["out of background worker slots", "out of logical replication worker slots"],
+        explanation: "Each subscription needs a worker, and each table that is being copied another one. {node} has none left, and raising \
+            the limits needs a restart.",
+        commands: &[
+            (Own, r#"psql -c "ALTER SYSTEM SET max_worker_processes = 60" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
+            (Own, "pg_ctl restart"),
+        ],
+        ..APPLY
+    },
+    KnownError {
+        name: "logical-slot-missing",
+        patterns: &[r#"replication slot "{slot}" does not exist"#],
+        explanation: "{upstream} has no slot {slot}: it was dropped, or stayed behind in a failover. A new slot starts now, so the changes in \
+            between never reach {node}.",
+        commands: &[(Upstream, r#"psql -d {source_database} -c "SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')""#)],
+        ..APPLY
+    },
+    KnownError {
+        name: "publisher-unreachable",
+        patterns: &["could not connect to the publisher"],
+        may_pass: true,
+        explanation: "The worker can't log in at {upstream}. It connects to a database like any client, so pg_hba.conf needs a line for that \
+            database, and not for `replication`.",
+        only_inspects: true,
+        commands: &[(Own, r"psql -d {database} -c '\dRs+'")],
+        ..APPLY
+    },
+];

@@ -1,0 +1,19 @@
+//! Servers: the desired topology, samples of their state, and what is derived from them.
+
+pub(crate) mod clean_stop;
+pub(crate) mod disk;
+pub(crate) mod lifecycle;
+pub mod limits;
+pub(crate) mod node;
+pub mod recovery;
+pub(crate) mod roles;
+pub mod sample;
+pub mod setup;
+pub mod slots;
+pub mod snapshot;
+pub mod sql_result;
+pub mod sql_sessions;
+pub mod standby_settings;
+pub(crate) mod subscribers;
+pub mod topology;
+pub mod watch;

@@ -1,0 +1,97 @@
+//! Stops the writer while the disk of the nodes' data is nearly full.
+
+use crate::cluster::messages::Effect;
+use crate::cluster::nodes::sample::LogLine;
+use crate::cluster::work::client_limit;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::format_bytes;
+use crate::{Lab, LabStage, ModelMut, NodeName};
+
+/// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
+const RESUME_PERCENT: u64 = 110;
+
+/// With this many free bytes a disk doesn't count as full.
+const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Records the free bytes, and stops or resumes the writer.
+pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
+    lab.shared.disk_free = free_bytes;
+    if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
+        for node in lab.groups.iter_mut().flat_map(|group| &mut group.nodes) {
+            node.reported.disk_full = false;
+        }
+    }
+
+    // Nothing changes while the free space is unknown, or the floor is turned off.
+    let Some(free) = free_bytes else {
+        return Vec::new();
+    };
+    if lab.shared.disk_floor == 0 {
+        return Vec::new();
+    }
+
+    let left = format_bytes(free);
+    let floor = format_bytes(lab.shared.disk_floor);
+    if !lab.shared.disk_low && free < lab.shared.disk_floor {
+        lab.shared.disk_low = true;
+        let text = format!(
+            "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is paused. \
+             Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
+        );
+        lab.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
+    } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
+        lab.shared.disk_low = false;
+        lab.shared.announce(
+            Actor::Lab,
+            Tone::Good,
+            format!("{left} are free again: the writer resumes"),
+            Vec::new(),
+        );
+    } else {
+        return Vec::new();
+    }
+
+    let live = lab.shared.stage == LabStage::Live;
+    lab.for_each_group(|model| {
+        if live {
+            vec![Effect::Writer(model.writer.plan.clone())]
+        } else {
+            Vec::new()
+        }
+    })
+}
+
+/// A server reports a full disk only in its log; clients see failed writes or a lost connection.
+pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+    // Shared memory lies in /dev/shm, whose size says nothing about the disk.
+    let is_memory = |line: &LogLine| line.text.contains("shared memory segment");
+    let is_out_of_space = |line: &LogLine| line.text.contains("No space left on device");
+    if let Some(line) = lines.iter().find(|line| is_out_of_space(line) && is_memory(line)) {
+        let text = format!(
+            "a query on {name} failed: it needs more shared memory than /dev/shm has free ({}). The disk is not full, and {name} keeps running. \
+             A lower `work_mem` or `max_parallel_workers_per_gather` helps",
+            line.text
+        );
+        model.log(Actor::Lab, Tone::Warn, text);
+    }
+
+    let is_disk_full = |line: &LogLine| is_out_of_space(line) && !is_memory(line);
+    let Some(node) = model.node_mut(name) else { return };
+    if node.reported.disk_full || !lines.iter().any(is_disk_full) {
+        return;
+    }
+
+    node.reported.disk_full = true;
+    let text = format!(
+        "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
+         there. Free disk space, or remove slots and nodes that keep WAL"
+    );
+    model.log(Actor::Lab, Tone::Bad, text);
+}
+
+/// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
+pub fn pause_writer_if_disk_low(lab: &Lab, effects: &mut [Effect]) {
+    for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
+        plan.held |= lab.shared.disk_low;
+    }
+}

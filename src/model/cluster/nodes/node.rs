@@ -1,0 +1,310 @@
+//! A node: its last known state, and predicates on it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::archive::archiver::ArchiveActivity;
+use crate::cluster::log::logged_errors::LoggedErrors;
+use crate::cluster::nodes::lifecycle::UnaskedExit;
+use crate::cluster::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
+use crate::cluster::nodes::setup::{Setup, Source};
+use crate::cluster::nodes::sql_result::SqlResult;
+use crate::cluster::nodes::standby_settings::Shortfall;
+use crate::diagnosis::reports::OngoingProblem;
+use crate::vocabulary::terms::WalStatus;
+use crate::{Group, Lsn, NodeName, Stamp};
+
+/// A line of a server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEntry {
+    /// When the lab read it.
+    pub at: Stamp,
+    pub line: LogLine,
+}
+
+/// The position in the WAL that a sample showed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(Stamp, u32, Lsn)", into = "(Stamp, u32, Lsn)")]
+pub struct SampledPosition {
+    pub sampled_at: Stamp,
+    pub timeline: u32,
+    pub wal: Lsn,
+}
+
+impl From<(Stamp, u32, Lsn)> for SampledPosition {
+    fn from((sampled_at, timeline, wal): (Stamp, u32, Lsn)) -> Self {
+        Self {
+            sampled_at,
+            timeline,
+            wal,
+        }
+    }
+}
+
+impl From<SampledPosition> for (Stamp, u32, Lsn) {
+    fn from(position: SampledPosition) -> Self {
+        (position.sampled_at, position.timeline, position.wal)
+    }
+}
+
+/// A node and what the lab last learned of it. Old values stay until there are new ones; `sampled_at` gives their age.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    pub name: NodeName,
+    /// The node that it is configured to follow; None for a primary, and where `primary_conninfo` leads to no node of
+    /// its group.
+    pub upstream: Option<NodeName>,
+    /// When a command's result last set `upstream`.
+    #[serde(default)]
+    pub commanded_at: Option<Stamp>,
+    /// The state of its container or processes.
+    pub state: NodeState,
+    pub state_since: Stamp,
+    /// The last successful sample.
+    pub sample: Option<Sample>,
+    /// When the last successful sample arrived.
+    #[serde(rename = "seen")]
+    pub sampled_at: Option<Stamp>,
+    /// The position in the sample before `sample`; None if the node had another role then.
+    #[serde(rename = "before")]
+    pub previous_position: Option<SampledPosition>,
+    /// Bytes of WAL per second between the last three samples, the latest first.
+    #[serde(rename = "grew")]
+    pub wal_rates: [u64; 2],
+    /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
+    #[serde(rename = "acted")]
+    pub last_action_at: Option<Stamp>,
+    /// Since when it can't be sampled, and why.
+    pub unreachable: Option<(Stamp, String)>,
+    /// What is being done to it now, such as "pg_basebackup" or "starting".
+    pub phase: Option<String>,
+    /// The settings that were changed on this node since it was created: each name, with the value that the lab wrote.
+    #[serde(rename = "changed")]
+    pub changed_settings: BTreeMap<String, String>,
+    /// The lines of its files that differ from the defaults, and when `files` last read them.
+    pub files: Option<(Stamp, SqlResult)>,
+    /// The last lines of its log.
+    pub logs: VecDeque<LogEntry>,
+    /// The errors in the log of its current run.
+    #[serde(default)]
+    pub errors: LoggedErrors,
+    /// Since when its samples show received WAL, and no progress in replaying it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_stalled_since: Option<Stamp>,
+    /// The history of its data, as an index into `Group::timelines`; None if unknown.
+    pub history: Option<usize>,
+    /// The setting that its log last reported as too low for replay, until that is fixed.
+    pub shortfall: Option<Shortfall>,
+    /// Whether the user paused replay, as far as the lab knows.
+    #[serde(rename = "paused_by_hand")]
+    pub paused_by_user: bool,
+    /// Whether its log has reported, since its last start, that it paused at its recovery target.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reached_target: bool,
+    /// Whether it is a restored copy, and so neither a standby nor a primary of the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
+    /// What it receives from other groups, by the last successful sample, and when that was.
+    pub subscribed: Option<(Stamp, SubscriberSample)>,
+    /// Its use of an archive.
+    #[serde(default, skip_serializing_if = "ArchiveActivity::is_unused")]
+    pub archive: ArchiveActivity,
+    /// What the journal has reported about it.
+    pub reported: ReportedState,
+}
+
+/// What the journal last reported about a node, so that each change is logged once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportedState {
+    /// Whether it can't be sampled.
+    pub unreachable: bool,
+    /// The state of its link to its upstream.
+    pub link: String,
+    /// Whether its history has forked from its upstream's.
+    pub forked: bool,
+    /// Whether it is a second primary.
+    pub rival: bool,
+    /// The status of each of its slots.
+    pub slots: BTreeMap<String, WalStatus>,
+    /// Whether its disk is full.
+    pub disk_full: bool,
+    /// The process that holds a lock which others wait for.
+    pub lock_holder: Option<i32>,
+    /// The address in a standby's `primary_conninfo`, if it leads to no node.
+    #[serde(default, rename = "astray")]
+    pub unknown_upstream: Option<String>,
+    /// An exit that is not reported yet.
+    #[serde(default)]
+    pub exit: Option<UnaskedExit>,
+    /// When each of its unplanned subscriptions last failed.
+    #[serde(default)]
+    pub subscription_errors: BTreeMap<String, Stamp>,
+    /// The problems that it had at the last tick.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<OngoingProblem>,
+}
+
+impl Node {
+    /// A node of which nothing is known yet.
+    pub fn new(name: NodeName, upstream: Option<NodeName>) -> Self {
+        Self {
+            name,
+            upstream,
+            commanded_at: None,
+            state: NodeState::Created,
+            state_since: Stamp(0),
+            sample: None,
+            sampled_at: None,
+            previous_position: None,
+            wal_rates: [0; 2],
+            last_action_at: None,
+            unreachable: None,
+            phase: None,
+            changed_settings: BTreeMap::new(),
+            files: None,
+            logs: VecDeque::new(),
+            errors: LoggedErrors::default(),
+            replay_stalled_since: None,
+            history: None,
+            shortfall: None,
+            paused_by_user: false,
+            reached_target: false,
+            is_restored: false,
+            subscribed: None,
+            archive: ArchiveActivity::default(),
+            reported: ReportedState::default(),
+        }
+    }
+
+    /// Its role at the last successful sample.
+    pub fn role(&self) -> Option<Role> {
+        self.sample.as_ref().map(|s| s.role)
+    }
+
+    /// When the last successful sample began: what was done later isn't in it.
+    pub fn sample_started_at(&self) -> Option<Stamp> {
+        let took = self.sample.as_ref()?.took_us;
+        self.sampled_at.map(|at| Stamp(at.0.saturating_sub(took)))
+    }
+
+    /// Whether it has reported itself a primary since `state` last changed. An older sample says nothing of a server
+    /// that was just started.
+    pub fn is_primary_now(&self) -> bool {
+        self.is_primary() && self.sampled_at.is_some_and(|at| at >= self.state_since)
+    }
+
+    /// Whether it runs and the last sample succeeded, so that what is known of it is fresh.
+    pub fn is_responding(&self) -> bool {
+        self.sample.is_some() && self.unreachable.is_none() && self.state == NodeState::Running
+    }
+
+    /// Whether its container or processes run; PostgreSQL in it may not answer.
+    pub fn is_running(&self) -> bool {
+        self.state == NodeState::Running
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.state == NodeState::Frozen
+    }
+
+    /// Whether it was stopped or killed, or has crashed.
+    pub fn is_down(&self) -> bool {
+        matches!(self.state, NodeState::Exited(_))
+    }
+
+    /// Whether its last sample shows a primary, and it is no restored copy; see also [`Node::is_primary_now`].
+    pub fn is_primary(&self) -> bool {
+        self.role() == Some(Role::Primary) && !self.is_restored
+    }
+
+    /// Whether its last sample shows a standby, and it is no restored copy.
+    pub fn is_standby(&self) -> bool {
+        self.role() == Some(Role::Standby) && !self.is_restored
+    }
+
+    /// Whether it answers as a primary now.
+    pub fn accepts_writes(&self) -> bool {
+        self.is_responding() && self.is_primary_now()
+    }
+
+    /// Whether it is configured to follow this node.
+    pub fn follows(&self, upstream: &NodeName) -> bool {
+        self.upstream.as_ref() == Some(upstream)
+    }
+
+    /// Whether one of its subscriptions leads to this node.
+    pub fn subscribes_to(&self, publisher: &NodeName) -> bool {
+        self.setup().is_some_and(|s| {
+            s.subscriptions
+                .iter()
+                .any(|row| row.publisher.node.as_ref() == Some(publisher))
+        })
+    }
+
+    /// `synchronous_standby_names` in its last sample.
+    pub fn sync_rule_text(&self) -> Option<&str> {
+        Some(&self.sample.as_ref()?.settings.synchronous_standby_names)
+    }
+
+    /// How it is set up, by its last sample.
+    pub fn setup(&self) -> Option<&Setup> {
+        self.sample.as_ref()?.setup.as_ref()
+    }
+
+    /// Where it streams from, if its last sample shows a standby.
+    pub fn source(&self) -> Option<&Source> {
+        if !self.is_standby() {
+            return None;
+        }
+        self.setup()?.source.as_ref()
+    }
+
+    /// The name that a synchronous rule knows it by. The lab gives its standbys their own names.
+    pub fn application_name(&self) -> &str {
+        self.source()
+            .map_or(self.name.as_str(), |source| &source.application_name)
+    }
+
+    /// Whether this is its `application_name`. PostgreSQL compares these names without case.
+    pub fn connects_as(&self, name: &str) -> bool {
+        self.application_name().eq_ignore_ascii_case(name)
+    }
+
+    /// The slot that it uses on its upstream, if any. The lab gives its standbys slots of their own names.
+    pub fn slot_name(&self) -> Option<&str> {
+        self.source()
+            .map_or(Some(self.name.as_str()), |source| source.slot.as_deref())
+    }
+
+    /// The WAL senders in its last sample.
+    pub fn senders(&self) -> impl Iterator<Item = &SenderRow> {
+        self.sample.iter().flat_map(|sample| &sample.senders)
+    }
+
+    /// The WAL receiver in its last sample.
+    pub fn receiver(&self) -> Option<&ReceiverRow> {
+        self.sample.as_ref()?.receiver.as_ref()
+    }
+}
+
+impl Group {
+    /// The node that this one is configured to follow.
+    pub fn upstream_of(&self, node: &Node) -> Option<&Node> {
+        self.node(node.upstream.as_ref()?)
+    }
+
+    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the
+    /// server itself last.
+    pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
+        let named = self.nodes.iter().filter(|node| node.connects_as(name));
+        named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))
+    }
+
+    /// Whether a node's last sample shows a copy of this group's cluster.
+    pub fn has_own_system_identifier(&self, node: &Node) -> bool {
+        node.sample
+            .as_ref()
+            .is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
+    }
+}

@@ -1,0 +1,120 @@
+//! The journal's sentences about changes of roles and rules that no command has made.
+
+use super::is_settled;
+use crate::cluster::command::Command;
+use crate::cluster::nodes::sample::{Role, Sample};
+use crate::cluster::wording;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::{ModelMut, NodeName};
+
+/// Reports a synchronous rule that no command has set.
+pub(super) fn report_rule_change(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
+        return;
+    };
+
+    let Some(previous) = previous.filter(|old| old.role == Role::Primary) else {
+        return;
+    };
+    let Some(rule) = node.sync_rule_text() else { return };
+    if rule == previous.settings.synchronous_standby_names {
+        return;
+    }
+
+    let view = model.view();
+    let may_set_rule = |command: &Command| command.facts().configures || command.facts().cuts_links;
+    if !is_settled(view, node) || view.active_commands().any(may_set_rule) {
+        return;
+    }
+
+    let text = match rule.trim() {
+        "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
+        rule if model.write_target_name() == Some(name) => {
+            let renamed = view.standbys_of(name).filter(|n| !n.connects_as(n.name.as_str()));
+            let aliases: Vec<String> = renamed
+                .map(|n| format!(" The standby {} connects as {}.", n.name, n.application_name()))
+                .collect();
+            format!(
+                "the rule on {name} is {rule} now. {}{}",
+                view.describe_rule(),
+                aliases.concat()
+            )
+        }
+        rule => format!("the rule on {name} is {rule} now"),
+    };
+    model.log(Actor::Lab, Tone::Plain, text);
+}
+
+pub(super) fn report_role_or_timeline_change(
+    model: &mut ModelMut,
+    name: &NodeName,
+    previous: &Sample,
+    role: Role,
+    timeline: u32,
+) {
+    let text = match ((previous.role, previous.timeline), (role, timeline)) {
+        ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
+        ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
+        ((_, old), (_, new)) => format!("{name} went from timeline {old} to {new}"),
+    };
+    model.log(Actor::Lab, Tone::Plain, text);
+}
+
+/// A server may silently initialise an empty data directory and continue as if nothing had happened.
+pub(super) fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
+    let text = format!(
+        "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
+         the lab. Writes can no longer be verified; `reset` rebuilds the lab"
+    );
+    model.log(Actor::Lab, Tone::Bad, text.clone());
+    model.foreign_node.get_or_insert(text);
+}
+
+/// Reports once that a standby has diverged from its upstream. Its log may say nothing: with equal timeline numbers
+/// PostgreSQL may keep streaming.
+pub(super) fn report_divergence(model: &mut ModelMut, name: &NodeName) {
+    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else {
+        return;
+    };
+    let Some(upstream) = model.upstream_of(node) else {
+        return;
+    };
+    if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
+        return;
+    }
+
+    let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
+    if let Some(node) = model.node_mut(name) {
+        node.reported.forked = true;
+    }
+
+    model.log(Actor::Lab, Tone::Bad, text);
+}
+
+/// Reports a second primary once; not during a handover, when the last sample may be outdated.
+pub(super) fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
+    if model.view().primary_may_change() || model.seen_promotion.is_some() {
+        return;
+    }
+
+    let is_rival = model
+        .split_brain_primaries()
+        .is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
+    let Some(node) = model.node_mut(name) else { return };
+    let was_reported = std::mem::replace(&mut node.reported.rival, is_rival);
+    if was_reported || !is_rival {
+        return;
+    }
+
+    let primary_name = model.primary.as_ref().map_or("no other", NodeName::as_str);
+    let next_step = if model.patroni.is_some() {
+        "Patroni demotes the one without the leader key, if it runs there".to_owned()
+    } else {
+        format!("`fence {name}` ends one of them")
+    };
+    let text = format!(
+        "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
+         lacks. {next_step}; `verify` says which rows only one of them has"
+    );
+    model.log(Actor::Lab, Tone::Bad, text);
+}

@@ -1,0 +1,78 @@
+//! The result of SQL that the user or a lesson ran, and the state of the session after it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::vocabulary::terms::worded;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SqlResult {
+    /// Column names of the last result.
+    pub columns: Vec<String>,
+    /// Rows as text (None is NULL), at most a few hundred.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// How many rows were left out.
+    pub more: u64,
+    /// Command tag ("INSERT 0 1", "SELECT 3").
+    pub tag: String,
+    /// Notices, as "WARNING: text".
+    pub notices: Vec<String>,
+    /// SQLSTATE and message of the server's error.
+    pub error: Option<(String, String)>,
+    /// Whether the time limit passed without an answer: the statement may still run.
+    #[serde(default)]
+    #[serde(rename = "is_late")]
+    pub timed_out: bool,
+    /// The state of the session afterwards.
+    #[serde(default)]
+    #[serde(rename = "standing")]
+    pub session_state: SessionState,
+}
+
+worded! {
+    /// The state of a session between statements.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum SessionState {
+        /// No transaction is open.
+        #[default]
+        Idle = "idle",
+        /// A transaction is open.
+        InTransaction = "in_transaction",
+        /// A transaction is open that can only be rolled back.
+        Failed = "failed",
+        Closed = "closed",
+    }
+}
+
+pub(crate) fn rows_as_text(actual: &SqlResult) -> Vec<Vec<String>> {
+    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
+    actual.rows.iter().map(|row| row.iter().map(text).collect()).collect()
+}
+
+/// The first rows in one line: `(1, a) (2, b)`.
+pub(crate) fn format_first_rows(rows: &[Vec<String>]) -> String {
+    const MAX_ROWS: usize = 5;
+    let row = |row: &Vec<String>| {
+        if row.len() == 1 {
+            row[0].clone()
+        } else {
+            format!("({})", row.join(", "))
+        }
+    };
+    let first = rows.iter().take(MAX_ROWS).map(row).collect::<Vec<_>>().join(" ");
+    match rows.len() {
+        0 => "none".to_owned(),
+        1..=MAX_ROWS => first,
+        n => format!("{first} and {} more", n - MAX_ROWS),
+    }
+}
+
+/// A result in one line: rows, error or command tag, then the notices.
+pub fn summarize_result(actual: &SqlResult) -> String {
+    let main = match &actual.error {
+        Some((state, message)) => format!("SQLSTATE {state}: {message}"),
+        None if actual.columns.is_empty() => actual.tag.clone(),
+        None => format_first_rows(&rows_as_text(actual)),
+    };
+    let notices = actual.notices.iter().map(|n| format!("; {n}"));
+    std::iter::once(main).chain(notices).collect()
+}

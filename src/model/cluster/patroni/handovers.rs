@@ -1,0 +1,182 @@
+//! Failovers and switchovers that Patroni makes, as the leader key and the samples show them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{EtcdKeys, Lease};
+use crate::cluster::failover::detector::FailoverCause;
+use crate::cluster::failover::handover::{Handover, HandoverKind};
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::format_micros;
+use crate::{ModelMut, Node, NodeName, Stamp};
+
+/// A key that disappears with at most so many seconds left has expired. Otherwise it was deleted.
+const EXPIRED_WITHIN_S: u64 = 1;
+
+/// What the lab has seen of the leader key since it last changed hands.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Leadership {
+    /// When the holder last renewed its lease, within a second.
+    renewed_at: Stamp,
+    /// When a switchover was requested, while the request stands.
+    requested_at: Option<Stamp>,
+    /// Whether `lease skip` has ended the lease, or is about to.
+    pub is_skipped: bool,
+    /// From the end of a lease until the next holder is the primary.
+    pub pending: Option<Handover>,
+}
+
+/// Follows the keys, which have replaced `previous`.
+pub(super) fn follow_leader_key(model: &mut ModelMut, previous: &EtcdKeys) {
+    let now = model.shared.now;
+    let Some(patroni) = &mut model.patroni else { return };
+    let keys = patroni.keys.clone();
+    if keys.is_handover_requested {
+        patroni.leadership.requested_at.get_or_insert(now);
+    }
+
+    let holder = |keys: &EtcdKeys| keys.lease.as_ref().map(|lease| lease.holder.clone());
+    if holder(previous) != holder(&keys) {
+        if let Some(lease) = &previous.lease {
+            on_lease_ended(model, lease);
+        }
+        if let Some(lease) = &keys.lease {
+            on_key_taken(model, &lease.holder);
+        }
+    }
+
+    let Some(patroni) = &mut model.patroni else { return };
+    if !keys.is_handover_requested {
+        patroni.leadership.requested_at = None;
+    }
+    if let Some(lease) = &keys.lease {
+        patroni.leadership.renewed_at = lease.renewed_at(&keys.config, now);
+    }
+}
+
+fn on_lease_ended(model: &mut ModelMut, lease: &Lease) {
+    let now = model.shared.now;
+    let old = &lease.holder;
+    let fault_at = model.fault_at.get(old).copied();
+    let Some(patroni) = &mut model.patroni else { return };
+    let leadership = &mut patroni.leadership;
+
+    let cause = if std::mem::take(&mut leadership.is_skipped) {
+        FailoverCause::LeaseSkipped
+    } else if lease.left_s <= EXPIRED_WITHIN_S {
+        FailoverCause::LeaseExpired
+    } else {
+        FailoverCause::KeyReleased
+    };
+    let (kind, started_at) = match leadership.requested_at {
+        Some(at) if cause == FailoverCause::KeyReleased => (HandoverKind::Switchover, at),
+        _ => (HandoverKind::Failover(cause), fault_at.unwrap_or(leadership.renewed_at)),
+    };
+
+    leadership.pending = Some(Handover {
+        kind,
+        old: Some(old.clone()),
+        started_at,
+        exact: fault_at.is_some() || kind == HandoverKind::Switchover,
+        detected: Some(now),
+        by_patroni: true,
+        ..Handover::default()
+    });
+    let text = format!("{old} {}: there is no leader", cause.description());
+    model.log(Actor::Patroni, Tone::Warn, text);
+}
+
+fn on_key_taken(model: &mut ModelMut, holder: &NodeName) {
+    let now = model.shared.now;
+    let Some(patroni) = &mut model.patroni else { return };
+    let pending = &mut patroni.leadership.pending;
+    pending.take_if(|handover| handover.old.as_ref() == Some(holder));
+    if let Some(handover) = pending {
+        handover.new = Some(holder.clone());
+        handover.elected = Some(now);
+    }
+    model.log(Actor::Patroni, Tone::Plain, format!("{holder} holds the leader key"));
+}
+
+/// Records the pending handover once its new leader is the lab's primary, and later that the others follow it.
+pub(super) fn record_handover(model: &mut ModelMut) {
+    let now = model.shared.now;
+    let Some(primary) = model.primary_node().filter(|node| node.accepts_writes()) else {
+        return;
+    };
+    let primary = primary.name.clone();
+
+    let is_complete = |handover: &mut Handover| handover.new.as_ref() == Some(&primary);
+    let pending = model.patroni.as_mut().map(|patroni| &mut patroni.leadership.pending);
+    if let Some(handover) = pending.and_then(|pending| pending.take_if(is_complete)) {
+        let stay_behind = !model.writer.writes_to(&primary) && model.view().clients_are_served();
+        if stay_behind && let Some(target) = &model.writer.plan.target {
+            let text =
+                format!("the clients stay on {target}: their sessions are open, and it acknowledges their writes");
+            model.log(Actor::Lab, Tone::Bad, text);
+        }
+
+        let op = model.shared.next_op_id();
+        model.handovers.push(Handover {
+            op,
+            promoted: Some(now),
+            idle: stay_behind,
+            ..handover
+        });
+    }
+
+    let mut standbys = model
+        .nodes
+        .iter()
+        .filter(|node| node.is_standby() && node.is_responding());
+    let follows = |node: &Node| node.follows(&primary) && node.receiver().is_some();
+    let do_all_follow = standbys.clone().next().is_some() && standbys.all(follows);
+    if do_all_follow && let Some(handover) = model.handovers.last_mut() {
+        handover.repointed.get_or_insert(now);
+    }
+}
+
+impl Handover {
+    /// The phases of Patroni's handover up to the first write: "lease 19.6 s + election 0.1 s + …". None until then.
+    pub fn describe_phases(&self) -> Option<String> {
+        let moments = [
+            self.started_at,
+            self.detected?,
+            self.elected?,
+            self.promoted?,
+            self.acked?,
+        ];
+        let names = self.phase_names().into_iter().chain(["reconnection"]);
+        let describe = |(name, pair): (&str, &[Stamp])| {
+            let seconds = pair[1].us_since(pair[0]) as f64 / 1e6;
+            format!("{name} {seconds:.1}")
+        };
+        let phases: Vec<String> = names.zip(moments.windows(2)).map(describe).collect();
+        Some(phases.join(" + "))
+    }
+
+    /// [`Self::timing_summary`] of Patroni's handover.
+    pub(crate) fn patroni_timing_summary(&self) -> Option<String> {
+        if self.idle {
+            return None;
+        }
+
+        let from = match self.kind {
+            HandoverKind::Switchover => "the request",
+            HandoverKind::Failover(_) if self.exact => "the fault",
+            HandoverKind::Failover(_) => "the lease's last renewal",
+        };
+        let skipped = if self.kind == HandoverKind::Failover(FailoverCause::LeaseSkipped) {
+            "; the rest of the lease was skipped"
+        } else {
+            ""
+        };
+
+        Some(format!(
+            "{} to {}: {} from {from} to the first acknowledged write ({}){skipped}",
+            self.old.as_ref()?,
+            self.new.as_ref()?,
+            format_micros(self.acked?.us_since(self.started_at)),
+            self.describe_phases()?
+        ))
+    }
+}

@@ -1,0 +1,96 @@
+//! Patroni's log: what each member has said lately, and which of it the journal quotes.
+
+use super::Member;
+use super::log::WAITS_FOR_ETCD;
+use super::observations::is_live;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::{ModelMut, NodeName};
+
+/// A member keeps at most so many messages.
+const KEPT: usize = 12;
+/// So many of them describe what it does now.
+const LAST: usize = 3;
+
+/// How the message of a cycle begins in which Patroni had nothing to do.
+const NO_ACTION: &str = "no action.";
+/// What precedes each cycle's message in a paused cluster.
+const PAUSED: &str = "PAUSE: ";
+
+/// The journal quotes a message that has one of these parts.
+const QUOTED: &[(&str, Tone)] = &[
+    ("promoted self to leader", Tone::Good),
+    ("demoting self because", Tone::Warn),
+    ("Demoting self because", Tone::Warn),
+    ("demoting myself", Tone::Warn),
+    ("failsafe mode is enabled", Tone::Warn),
+    ("failed to update leader lock", Tone::Warn),
+    ("removed leader", Tone::Warn),
+    ("My wal position exceeds", Tone::Warn),
+    ("not allowed to promote", Tone::Warn),
+    ("watchdog could not be activated", Tone::Warn),
+    ("Watchdog device is not usable", Tone::Warn),
+    ("waiting on etcd", Tone::Warn),
+    ("failed to start postgres", Tone::Bad),
+    ("starting as a secondary", Tone::Plain),
+    ("starting as readonly", Tone::Plain),
+    ("starting primary after failure", Tone::Plain),
+    ("restarting after failure", Tone::Warn),
+    ("Resuming paused WAL replay", Tone::Warn),
+    ("doing crash recovery", Tone::Plain),
+    ("pg_rewind exit code", Tone::Plain),
+    ("bootstrapped from leader", Tone::Plain),
+    ("Assigning synchronous standby status", Tone::Plain),
+];
+
+/// Whether Patroni logs this message when it has nothing to do.
+pub fn is_routine(message: &str) -> bool {
+    message.trim_start_matches(PAUSED).starts_with(NO_ACTION)
+}
+
+impl Member {
+    /// Whether one of its messages has this part.
+    pub fn has_logged(&self, part: &str) -> bool {
+        self.messages.iter().any(|message| message.contains(part))
+    }
+
+    pub(crate) fn last_messages(&self) -> &[String] {
+        &self.messages[self.messages.len().saturating_sub(LAST)..]
+    }
+
+    /// Whether its last messages say that it can't use etcd.
+    pub(crate) fn misses_etcd(&self) -> bool {
+        let waits = self.status.is_none() && WAITS_FOR_ETCD.iter().any(|part| self.has_logged(part));
+        waits || self.last_messages().iter().any(|message| message.contains("DCS"))
+    }
+
+    /// Its last message, unless it has nothing to do.
+    pub fn reason(&self) -> Option<&str> {
+        let last = self.messages.last()?;
+        (!is_routine(last)).then_some(last)
+    }
+}
+
+pub(super) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: Vec<String>) {
+    let is_hidden = model.shared.hides_causes() || !is_live(model.view());
+    for line in lines {
+        let Some(member) = model.patroni.as_mut().and_then(|patroni| patroni.member_mut(name)) else {
+            return;
+        };
+
+        let is_repeated = member.messages.contains(&line);
+        let is_outdated = |old: &String| *old == line || is_routine(old) || is_routine(&line);
+        member.messages.retain(|old| !is_outdated(old));
+        if member.messages.len() == KEPT {
+            member.messages.remove(0);
+        }
+        member.messages.push(line.clone());
+
+        let quoted = QUOTED.iter().find(|(part, _)| line.contains(part));
+        if let Some((_, tone)) = quoted
+            && !is_repeated
+            && !is_hidden
+        {
+            model.log(Actor::Patroni, *tone, format!("{name}: \"{line}\""));
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! The status of the subscriptions between groups, updated after each message that may have changed it.
+
+use crate::cluster::command::{Command, SubscriptionCommand};
+use crate::cluster::log::logged_errors::{Activity, LoggedError};
+use crate::cluster::nodes::subscribers;
+use crate::cluster::nodes::topology::{GroupName, Subscription};
+use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use crate::cluster::replication::status::HEARTBEAT_WARMUP_MS;
+use crate::cluster::work::ledger::{count, ids_difference};
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::count_with_noun;
+use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
+
+/// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
+const LATE_US: u64 = 1_000_000;
+/// The log explains a failure this soon after the counters show it, in milliseconds.
+const EXPLAINED_MS: u64 = 300;
+/// A failure is seen at the next sample, which may come this much later than the line in the log.
+const SEEN_AFTER_MS: u64 = 2_000;
+/// PostgreSQL retries a change that can't be applied within this time.
+const RETRY_US: u64 = 3_000_000;
+/// PostgreSQL's names for a change whose row isn't there; it skips the change (manual, Logical Replication, Conflicts).
+const NO_ROW: [&str; 3] = ["update_missing", "delete_missing", "update_deleted"];
+/// PostgreSQL's names for a change of a row that another server had written last. PostgreSQL can't know whether the
+/// writer of the change had seen that row.
+const ORIGIN_DIFFERS: [&str; 2] = ["update_origin_differs", "delete_origin_differs"];
+
+/// A worker that only restarts is back within this time, so a shorter absence isn't reported.
+const RESTART_MS: u64 = 1_000;
+
+/// Updates all subscriptions, and reports what has changed.
+pub fn refresh_subscriptions(lab: &mut Lab) {
+    lab.shared.primaries = lab
+        .iter()
+        .filter_map(|group| group.group_name.clone().zip(group.primary.clone()))
+        .collect();
+    lab.shared.unplanned_status = subscribers::unplanned_status(lab);
+    if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
+        return;
+    }
+
+    let mut statuses: Vec<_> = lab
+        .shared
+        .subscriptions
+        .iter()
+        .filter_map(|plan| status_of(lab, plan))
+        .collect();
+
+    if lab.shared.stage == LabStage::Live {
+        for status in &mut statuses {
+            report_changes(lab, status);
+        }
+    }
+
+    lab.shared.subscription_status = statuses;
+}
+
+fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
+    lab.shared
+        .subscription_status
+        .iter()
+        .find(|status| status.from == *from && status.to == *to)
+}
+
+fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
+    // During a handover a group's clients get no answers, and the other groups get no changes.
+    let source = lab.group_index_by_name(&status.from).map(|number| lab.group_at(number));
+    let is_changing = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
+    let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
+    let is_stable =
+        !is_changing && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
+    if (is_stable || status.state == State::Failing)
+        && let Some((tone, text)) = state_message(lab, status)
+    {
+        lab.log(Actor::Lab, tone, text);
+    }
+
+    if let Some(old) = last_status(lab, &status.from, &status.to)
+        && let Some((tone, text)) = missing_writes_message(old, status)
+    {
+        lab.log(Actor::Lab, tone, text);
+    }
+}
+
+/// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it
+/// yet.
+fn needs_repointing(group: Model) -> bool {
+    let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else {
+        return false;
+    };
+
+    let group_name = group.group_name.as_ref();
+    let leads_elsewhere = |status: &SubscriptionStatus| {
+        let ends = [
+            (&status.from, &status.publisher, &status.repointed_to[0]),
+            (&status.to, &status.subscriber, &status.repointed_to[1]),
+        ];
+        ends.into_iter().any(|(end_group, server, repointed_to)| {
+            Some(end_group) == group_name && *server != node.name && repointed_to.as_ref() != Some(&node.name)
+        })
+    };
+
+    let uses_subscriptions = |op: &Op| {
+        op.command
+            .as_ref()
+            .is_some_and(|command| command.facts().uses_subscriptions)
+    };
+
+    group.shared.stage == LabStage::Live
+        && !group.shared.subscriptions.is_empty()
+        && !group.shared.is_resetting()
+        && !group.primary_may_change()
+        && !group.shared.ops.values().any(uses_subscriptions)
+        && group.shared.subscription_status.iter().any(leads_elsewhere)
+}
+
+/// The command that repoints the group's subscriptions to its primary. It is returned once for each new primary; a user
+/// can request a retry.
+pub fn repoint_subscriptions(group: &mut ModelMut) -> Option<Command> {
+    if !needs_repointing(group.view()) {
+        return None;
+    }
+
+    let group_name = group.group_name.clone();
+    let primary = group.primary.clone();
+    for status in &mut group.shared.subscription_status {
+        for (end_group, repointed_to) in [&status.from, &status.to].into_iter().zip(&mut status.repointed_to) {
+            if Some(end_group) == group_name.as_ref() {
+                repointed_to.clone_from(&primary);
+            }
+        }
+    }
+
+    Some(SubscriptionCommand::Reconnect.into())
+}
+
+/// The present status of a planned subscription, from the subscriber's last sample and its log. None while a group has
+/// no primary, or the subscriber is unknown.
+fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
+    let now = lab.shared.now;
+    let old = last_status(lab, &plan.from, &plan.to);
+    let primaries = (
+        lab.shared.primaries.get(&plan.from)?,
+        lab.shared.primaries.get(&plan.to)?,
+    );
+    let (publisher, subscriber) = old.map_or(primaries, |old| (&old.publisher, &old.subscriber));
+    let source = lab.group_at(lab.group_index_by_name(&plan.from)?);
+    let target = lab.group_at(lab.group_index_of_node(subscriber)?);
+    let node = target.node(subscriber)?;
+
+    // A sample from before the node went away, or before replab was stalled, says nothing about now.
+    let seen = node
+        .subscribed
+        .as_ref()
+        .filter(|(at, _)| node.is_responding() && now.us_since(*at) < LATE_US);
+    let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
+    let counts_conflicts = seen.is_some_and(|(_, found)| found.counts_conflicts);
+    let counted = if counts_conflicts { row } else { None };
+
+    let is_heartbeat_warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
+    let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
+    let age_us = age_us.filter(|age| source.heartbeat && (is_heartbeat_warm || *age < LATE_US));
+
+    let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
+    let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
+
+    let errors_logged = failed_at.map(|at| logged_worker_errors(node, at)).unwrap_or_default();
+    let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
+    let attributed = errors_logged
+        .iter()
+        .find(|error| error.replication_origin().is_some() && error.replication_origin() == origin);
+    let unattributed = errors_logged
+        .iter()
+        .find(|error| error.replication_origin().is_none() || origin.is_none());
+
+    // An error without an origin is this subscription's only if the server has no other.
+    let is_only_subscription = seen.is_some_and(|(_, found)| found.rows.len() == 1);
+    let failure = if is_only_subscription {
+        attributed.or(unattributed)
+    } else {
+        attributed
+    };
+
+    // PostgreSQL counts an unreachable publisher as an error, too.
+    let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
+    let is_unreachable =
+        attributed.is_none() && (publisher_is_down || unattributed.is_some_and(|error| error.is_connection_error()));
+
+    // A failure is over once a change has arrived that was sent after it.
+    let last_arrival_sent_at = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
+    let fails = failed_at > Some(last_arrival_sent_at) && !is_unreachable;
+
+    let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
+    let state = match (row, age_us) {
+        _ if seen.is_none() => State::Unseen,
+        (None, _) => State::Missing,
+        (Some(row), _) if !row.enabled => State::Disabled,
+        _ if fails => State::Failing,
+        (_, Some(age)) if age < late_us => State::Streaming,
+        (Some(row), _) if !row.running => State::Idle,
+        (_, None) => State::Connected,
+        (_, Some(_)) => State::Silent,
+    };
+    let last_error = match failure {
+        Some(error) if state == State::Failing => Some(error.message().to_owned()),
+        _ => None,
+    };
+
+    Some(SubscriptionStatus {
+        from: plan.from.clone(),
+        to: plan.to.clone(),
+        publisher: publisher.clone(),
+        subscriber: subscriber.clone(),
+        state,
+        publisher_is_down,
+        age_us,
+        errors,
+        failed_at,
+        conflicts: counted.map(|row| row.conflicts.values().sum()),
+        no_row: counted.map(|row| row.conflict_count(&NO_ROW)),
+        origin_differs: counted.map(|row| row.conflict_count(&ORIGIN_DIFFERS)),
+        missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
+        last_error,
+        since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
+        stuck_at: failure.and_then(|error| error.transaction_end()),
+        repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
+        reported: old.map_or(State::Unseen, |old| old.reported),
+    })
+}
+
+/// When both groups were last asked to be read, and how many acknowledged writes of `from` had not arrived at `to`
+/// then. `last_count` is reused until there is another reading.
+fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
+    let sent = from.verification.as_ref()?;
+    let received = to.verification.as_ref()?;
+    if !received.evaluated || received.asked != sent.asked {
+        return None;
+    }
+
+    match last_count {
+        Some((asked, _)) if asked == sent.asked => last_count,
+        _ => Some((sent.asked, count(&ids_difference(&sent.acked, &received.foreign)))),
+    }
+}
+
+/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first.
+pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
+    let errors = node.errors.all(Activity::Apply);
+    errors
+        .filter(|error| failed_at.ms_since(error.at) <= SEEN_AFTER_MS)
+        .collect()
+}
+
+/// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they
+/// don't.
+fn describe_forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
+    let subscription = forwarding_subscriptions(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
+
+    let mut reached = vec![&status.to];
+    let mut next = 0;
+    while let Some(from) = reached.get(next).copied() {
+        for plan in forwarding_subscriptions(subscriptions, from) {
+            if !reached.contains(&&plan.to) {
+                reached.push(&plan.to);
+            }
+        }
+        next += 1;
+    }
+
+    let SubscriptionStatus {
+        from, to, subscriber, ..
+    } = status;
+    reached.contains(&from).then(|| {
+        format!(
+            "what {from} writes is forwarded back to {from} in an endless loop, so {to} is late. Subscriptions with `origin = none` send only what was \
+             written at their publisher: `sql {subscriber} ALTER SUBSCRIPTION {} SET (origin = none)`",
+subscription.name()
+        )
+    })
+}
+
+/// The subscriptions that also send on what the group got from others.
+fn forwarding_subscriptions<'a>(
+    subscriptions: &'a [Subscription],
+    from: &'a GroupName,
+) -> impl Iterator<Item = &'a Subscription> {
+    subscriptions
+        .iter()
+        .filter(move |plan| plan.forwards && plan.from == *from)
+}
+
+/// The sentence about a state that the journal hasn't reported yet, once the state has lasted long enough. The state is
+/// then marked as reported.
+fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
+    let now = lab.shared.now;
+    let before = status.reported;
+    let state = if status.waits_for_publisher() {
+        State::Idle
+    } else {
+        status.state
+    };
+
+    let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
+    let is_brief = now.ms_since(status.since) < RESTART_MS;
+    let is_too_early = match state {
+        State::Unseen | State::Copying => true,
+        State::Idle if status.publisher_is_down => false,
+        State::Streaming | State::Connected => false,
+        State::Failing => awaits_log,
+        State::Idle | State::Missing => is_brief,
+        State::Silent | State::Disabled => is_brief && before == State::Unseen,
+    };
+    if state == before || is_too_early {
+        return None;
+    }
+
+    status.reported = state;
+    let from = &status.from;
+    let to = &status.to;
+    Some(match state {
+        State::Streaming | State::Connected if before.is_healthy() || before == State::Unseen => return None,
+        State::Streaming | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
+        State::Failing => {
+            let why = status
+                .last_error
+                .as_ref()
+                .map_or(String::new(), |why| format!(" ({why})"));
+            let consequence = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
+            (
+                Tone::Bad,
+                format!("{to} can't apply a change of {from}{why}: {consequence}"),
+            )
+        }
+        State::Idle if status.publisher_is_down => (
+            Tone::Warn,
+            format!("{to} receives nothing from {from}: {} is down", status.publisher),
+        ),
+        State::Silent if let Some(why) = describe_forwarding_loop(&lab.shared.subscriptions, status) => {
+            (Tone::Warn, why)
+        }
+        State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
+        State::Idle => (
+            Tone::Warn,
+            format!("{to} has no worker for the changes from {from}: its log says why"),
+        ),
+        State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
+        State::Missing => (Tone::Warn, format!("{to} has no subscription to {from}")),
+        State::Unseen | State::Copying => return None,
+    })
+}
+
+/// The sentence about writes that hadn't arrived, if a new reading has found any.
+fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
+    let (_, missing) = new.missing?;
+    if missing == 0 || new.missing == old.missing {
+        return None;
+    }
+
+    let from = &new.from;
+    let to = &new.to;
+    let writes = count_with_noun(missing, "acknowledged write");
+    Some((
+        Tone::Warn,
+        format!("{writes} of {from} had not reached {to} when {to} was read"),
+    ))
+}

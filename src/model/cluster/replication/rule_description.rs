@@ -1,0 +1,110 @@
+//! What a commit waits for now on the server that the clients write to, as sentences. `sync_rule/words.rs` has those
+//! about the rule itself.
+
+use crate::cluster::replication::sync_rule::{self, RuleContext, SyncRule};
+use crate::vocabulary::text::joined;
+use crate::{Model, NodeName};
+
+impl Model<'_> {
+    /// What a commit waits for now where the clients write; if several primaries run, that comes first.
+    pub fn describe_commit_wait(self) -> String {
+        let rule = self.describe_rule();
+        let Some(split) = self.describe_split_brain() else {
+            return rule;
+        };
+        let Some(serving) = self.write_target_name() else {
+            return rule;
+        };
+
+        match rule.strip_prefix("A commit") {
+            Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
+            Some(rest) => format!("{split} There, a commit{rest}"),
+            None => format!("{split} On {serving}: {rule}"),
+        }
+    }
+
+    /// Which primaries run, and where the writer writes; None unless there are several.
+    pub fn describe_split_brain(self) -> Option<String> {
+        let primaries = self.split_brain_primaries()?;
+        let writer = match &self.writer.plan.target {
+            Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
+            _ => "The writer is paused.".to_owned(),
+        };
+        let count = if primaries.len() == 2 {
+            "Two".to_owned()
+        } else {
+            primaries.len().to_string()
+        };
+        Some(format!("{count} primaries: {}. {writer}", joined(primaries, " and ")))
+    }
+
+    /// The rule of the server that the clients write to, and what it means now, in plain words.
+    pub fn describe_rule(self) -> String {
+        let Some(server) = self.write_target_node() else {
+            return "There is no primary.".to_owned();
+        };
+
+        let name = &server.name;
+        let Some(rule) = server.sync_rule_text() else {
+            return format!("Nothing is known of {name} yet.");
+        };
+
+        let others = if self.primary.as_ref() == Some(name) {
+            "or a standby is promoted"
+        } else {
+            "or the clients go to another server (`target primary`)"
+        };
+
+        if server.is_down() {
+            format!("{name} is down: no commit returns until {name} is started {others}.")
+        } else if server.is_frozen() {
+            format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
+        } else if !server.is_responding() {
+            let seen = match rule {
+                "" => "At the last sample no rule was set.".to_owned(),
+                rule => format!("Last known rule: {rule}."),
+            };
+            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
+        } else if let Some(rule) = SyncRule::from_setting(rule) {
+            joined(
+                std::iter::once(self.explain_rule(&rule)).chain(self.describe_foreign_senders()),
+                " ",
+            )
+        } else {
+            "The lab can't explain this rule.".to_owned()
+        }
+    }
+
+    /// What a rule would mean now on the server that the clients write to.
+    pub fn explain_rule(self, rule: &SyncRule) -> String {
+        let server = self.write_target_name().map_or("", NodeName::as_str);
+        let effective = self.effective_rule(rule);
+        let sync_candidates = self.sync_candidates(rule);
+        let outgoing = self
+            .shared
+            .subscription_status
+            .iter()
+            .filter(|out| Some(&out.from) == self.group_name.as_ref());
+
+        let others: Vec<&str> = outgoing
+            .filter(|out| out.state.is_healthy())
+            .map(|out| out.to.as_str())
+            .collect();
+        let level = self.writer.plan.level;
+        let followed = self.has_connected_standby();
+        let context = RuleContext {
+            server,
+            level,
+            sync_candidates: &sync_candidates,
+            followed,
+            others: &others,
+        };
+
+        let mut text = sync_rule::explain(&effective, &context);
+        if effective.names().len() < rule.names().len() {
+            text +=
+                &format!(" The rule names {server} too. A server is not its own standby, so {server} never counts.");
+        }
+        text
+    }
+}

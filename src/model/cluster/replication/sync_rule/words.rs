@@ -1,0 +1,565 @@
+//! What a synchronous rule means now, as sentences for a learner.
+
+use crate::cluster::replication::sync_rule::SyncRule;
+use crate::vocabulary::terms::CommitLevel;
+use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
+
+/// The replication status of a sync candidate, as seen from the server that has the rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CandidateState {
+    /// Streams and answers.
+    Healthy,
+    /// Still connected as far as that server knows, but it doesn't answer (frozen or cut off).
+    Silent,
+    /// Streams and answers, but its replay is paused, and commits wait for replay.
+    Paused,
+    /// Streams and answers, but never reports a replay position, and commits wait for that: `pg_receivewal`.
+    NoReplay,
+    /// Still catching up: PostgreSQL doesn't count it yet.
+    CatchingUp,
+    Disconnected,
+}
+
+/// A sync candidate: a standby of the lab, or anything else that connects under a listed name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SyncCandidate {
+    /// Its name; "another s1" if it isn't the first of that name.
+    pub name: String,
+    /// None if no connection or node has the name.
+    pub state: Option<CandidateState>,
+    /// Whether PostgreSQL counts it; if that report is older than the rule, whether it may.
+    pub counts: bool,
+    /// The server that this standby follows instead, if it isn't connected to the one with the rule.
+    pub follows: Option<String>,
+}
+
+/// The context needed to explain a rule.
+#[derive(Clone, Copy, Debug)]
+pub struct RuleContext<'a> {
+    /// The server with the rule.
+    pub server: &'a str,
+    /// synchronous_commit of the clients that write there.
+    pub level: CommitLevel,
+    /// The rule's sync candidates, in its order.
+    pub sync_candidates: &'a [SyncCandidate],
+    /// Whether any standby is connected there.
+    pub followed: bool,
+    /// The groups that get its writes by logical replication.
+    pub others: &'a [&'a str],
+}
+
+/// What a commit waits for under this rule now.
+pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
+    let RuleContext {
+        server,
+        level,
+        sync_candidates,
+        followed,
+        others,
+    } = *context;
+
+    if !level.waits_for_standbys() {
+        let tail = if rule.is_on() {
+            " The rule doesn't matter to them."
+        } else {
+            ""
+        };
+
+        let before = if level == CommitLevel::Off {
+            "before anything is on disk".to_owned()
+        } else {
+            format!("when {server} has flushed it")
+        };
+        return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}");
+    }
+
+    if !rule.is_on() {
+        let later = "these writes later: no commit waits for that.";
+        let then = match others {
+            _ if followed => format!(
+                "Standbys follow later. If {server} dies and a standby is promoted, the writes it lacks are missing."
+            ),
+            [] => format!("No standby is connected: what is written now is on {server} alone."),
+            [one] => format!("No standby is connected. {one} gets {later}"),
+            [all @ .., last] => format!("No standby is connected. {} and {last} get {later}", all.join(", ")),
+        };
+        return format!("A commit returns when {server} has flushed it. {then}");
+    }
+
+    let done = match level {
+        CommitLevel::RemoteWrite => "written",
+        CommitLevel::RemoteApply => "replayed",
+        CommitLevel::Off | CommitLevel::Local | CommitLevel::On => "flushed",
+    };
+    let has_wildcard = rule.names().iter().any(|n| n == "*");
+    let (following_others, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
+    let mut text = match rule {
+        _ if all.is_empty() && !following_others.is_empty() => NO_SYNC_STANDBY.to_owned(),
+        SyncRule::Any(k, _) => explain_any_rule(*k, &all, following_others.len(), done, has_wildcard),
+        SyncRule::First(k, _) if has_wildcard => explain_first_wildcard(*k, &all, done, server),
+        SyncRule::First(k, _) => explain_first_rule(*k, &all, following_others.len(), done, server),
+        SyncRule::Off => String::new(),
+    };
+
+    for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
+        text.push_str(&format!(
+            " {} is still catching up and doesn't count until it streams.",
+            behind.name
+        ));
+    }
+
+    let unknown_names: Vec<&str> = all
+        .iter()
+        .filter(|c| c.state.is_none())
+        .map(|c| c.name.as_str())
+        .collect();
+    if !unknown_names.is_empty() {
+        text.push_str(&format!(" {UNKNOWN_STANDBY} {}.", unknown_names.join(" or ")));
+    }
+    for (name, up) in following_others
+        .iter()
+        .filter_map(|c| Some((&c.name, c.follows.as_ref()?)))
+    {
+        text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
+    }
+    text
+}
+
+/// How the sentence begins that says which names of the rule belong to no standby.
+pub const UNKNOWN_STANDBY: &str = "No standby is called";
+const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
+
+fn connected_candidates(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
+    let counts = |s: &CandidateState| ![CandidateState::Disconnected, CandidateState::CatchingUp].contains(s);
+    all.iter()
+        .filter_map(|c| Some((c.name.as_str(), c.state.filter(counts)?)))
+        .collect()
+}
+
+/// `listed`: how many standbys the rule can ever find; None if `*` may find any number.
+fn describe_too_few_standbys(required: u32, connected_count: usize, listed: Option<usize>) -> String {
+    match listed.filter(|listed| (required as usize) > *listed) {
+        Some(listed) => {
+            let lists = if listed == 0 {
+                "none".to_owned()
+            } else {
+                format!("only {listed}")
+            };
+            format!(
+                "The rule asks for {} but lists {lists}: no commit can ever return.",
+                count_with_noun(required.into(), "standby")
+            )
+        }
+        None if connected_count == 0 => NO_SYNC_STANDBY.to_owned(),
+        None => format!(
+            "{}: commits wait.",
+            describe_shortfall(connected_count, required, "stream")
+        ),
+    }
+}
+
+/// `actual` is how many of the required standbys do it, at least 1; `verb` is what they do, in the plural.
+fn describe_shortfall(actual: usize, required: u32, verb: &str) -> String {
+    match actual {
+        1 => format!("Only 1 of the {required} required standbys {verb}s"),
+        _ => format!("Only {actual} of the {required} required standbys {verb}"),
+    }
+}
+
+fn has_or_have(count: u32) -> &'static str {
+    singular_or_plural(count.into(), "has", "have")
+}
+
+/// A sentence about the first of these standbys that isn't healthy; None if all are. `wait_phrase` says whether commits
+/// wait for it, or only may.
+fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &str, server: &str) -> Option<String> {
+    let (name, state) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
+    Some(match state {
+        CandidateState::Paused => format!(" Replay on {name} is paused{wait_phrase}."),
+        CandidateState::NoReplay => format!(" {name} replays nothing{wait_phrase}."),
+        CandidateState::Healthy
+        | CandidateState::Silent
+        | CandidateState::CatchingUp
+        | CandidateState::Disconnected => {
+            format!(" {name} is silent but still counts as connected{wait_phrase} until {server} gives up on it.")
+        }
+    })
+}
+
+/// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees
+/// no order.
+fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase: &str, server: &str) -> String {
+    let connected = connected_candidates(all);
+    let who = match required {
+        1 => "the first standby that connects".to_owned(),
+        _ => format!("the first {required} standbys that connect"),
+    };
+    let lead = format!(
+        "A commit returns only after {who} {} {confirmed_phrase} it (* matches any name).",
+        has_or_have(required)
+    );
+    if connected.len() < required as usize {
+        return format!("{lead} {}", describe_too_few_standbys(required, connected.len(), None));
+    }
+
+    let list = joined(connected.iter().map(|(name, _)| name), ", ");
+    let wait = if connected.len() == required as usize {
+        ", so commits wait"
+    } else {
+        ": if it is one that counts, commits wait"
+    };
+    let held = describe_commit_blockers(&connected, wait, server);
+    let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
+    format!("{lead} PostgreSQL chooses from {list}.{held}")
+}
+
+fn explain_first_rule(
+    required: u32,
+    all: &[SyncCandidate],
+    following_others: usize,
+    confirmed_phrase: &str,
+    server: &str,
+) -> String {
+    let connected = connected_candidates(all);
+    if connected.len() < required as usize {
+        return describe_too_few_standbys(required, connected.len(), Some(all.len() + following_others));
+    }
+
+    let (sync, spare) = connected.split_at(required as usize);
+    let list = joined(sync.iter().map(|(name, _)| name), " and ");
+    let one = if sync.len() == 1 { &list } else { "one of them" };
+    let then = match (
+        spare.first(),
+        describe_commit_blockers(sync, ", so commits wait", server),
+    ) {
+        (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
+        (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
+        (None, Some(held)) => format!("disconnects, commits wait.{held}"),
+        (None, None) => "disconnects or freezes, commits wait.".to_owned(),
+    };
+
+    format!(
+        "A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}",
+        has_or_have(required)
+    )
+}
+
+/// `following_others` is how many listed standbys follow another server.
+fn explain_any_rule(
+    required: u32,
+    all: &[SyncCandidate],
+    following_others: usize,
+    confirmed_phrase: &str,
+    has_wildcard: bool,
+) -> String {
+    let healthy = all.iter().filter(|c| c.state == Some(CandidateState::Healthy)).count();
+    let names: Vec<&str> = all.iter().map(|c| c.name.as_str()).collect();
+    let who = match names.join(", ") {
+        all if has_wildcard && required == 1 => format!("any standby that connects ({all})"),
+        all if has_wildcard => format!("any {required} standbys that connect ({all})"),
+        _ if names.len() == required as usize => names.join(" and "),
+        all => format!("any {required} of {all}"),
+    };
+
+    if (required as usize) > names.len() {
+        let listed = if has_wildcard {
+            None
+        } else {
+            Some(names.len() + following_others)
+        };
+        return describe_too_few_standbys(required, healthy, listed);
+    }
+
+    let more = if healthy < names.len() { " more" } else { "" };
+    let then = match (healthy.checked_sub(required as usize), &names[..]) {
+        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait."),
+        _ if healthy == 0 => "None answers: commits wait.".to_owned(),
+        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, required, "answer")),
+        (Some(0), _) => format!("If one{more} standby fails, commits wait."),
+        (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
+    };
+
+    format!(
+        "A commit returns when {who} {} {confirmed_phrase} it. {then}",
+        has_or_have(required)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_naming_only_its_own_server_lists_no_standby() {
+        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
+        let context = RuleContext {
+            server: "p",
+            level: CommitLevel::On,
+            sync_candidates: &[],
+            followed: true,
+            others: &[],
+        };
+        let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
+        assert_eq!(explain(&empty_rule, &context), text);
+    }
+
+    #[test]
+    fn cascaded_standby_does_not_count() {
+        let one = |name: &str, up: Option<&str>| SyncCandidate {
+            name: name.to_owned(),
+            state: Some(if up.is_some() {
+                CandidateState::Disconnected
+            } else {
+                CandidateState::Healthy
+            }),
+            counts: false,
+            follows: up.map(str::to_owned),
+        };
+        let sync_candidates = [one("s1", None), one("s2", Some("s1"))];
+        let say = |rule: &str, sync_candidates: &[SyncCandidate]| {
+            explain(
+                &rule.parse().unwrap(),
+                &RuleContext {
+                    server: "p",
+                    level: CommitLevel::On,
+                    sync_candidates,
+                    followed: true,
+                    others: &[],
+                },
+            )
+        };
+        let apart = "s2 follows s1, not p. p does not see s2, so s2 does not count.";
+        let text = "A commit returns when s1 has flushed it. If one standby fails, commits wait.";
+        assert_eq!(say("any 1 (s1, s2)", &sync_candidates), format!("{text} {apart}"));
+        let text = "Only 1 of the 2 required standbys streams: commits wait.";
+        assert_eq!(say("any 2 (s1, s2)", &sync_candidates), format!("{text} {apart}"));
+        let text = "No standby that counts is connected: commits wait.";
+        assert_eq!(say("first 1 (s2)", &sync_candidates[1..]), format!("{text} {apart}"));
+    }
+
+    use CandidateState::{CatchingUp, Disconnected, Healthy, NoReplay, Paused, Silent};
+
+    /// A rule, the writer's level, the states of s1 and s2, and part of the expected text.
+    const CASES: &[(&str, &str, CandidateState, CandidateState, &str)] = &[
+        (
+            "off",
+            "on",
+            Healthy,
+            Disconnected,
+            "A commit returns when x has flushed it. Standbys follow later. If x dies and a standby is promoted, the writes it lacks are missing.",
+        ),
+        (
+            "off",
+            "on",
+            Disconnected,
+            Disconnected,
+            "No standby is connected: what is written now is on x alone.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Healthy,
+            Healthy,
+            "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            Disconnected,
+            Healthy,
+            "only after s2 has replayed it",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Disconnected,
+            Healthy,
+            "If s2 disconnects or freezes, commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "s1 is silent but still counts as connected",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            Paused,
+            Healthy,
+            "Replay on s1 is paused, so commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "so commits wait until x gives up on it.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            NoReplay,
+            Healthy,
+            "s1 replays nothing, so commits wait.",
+        ),
+        (
+            "first 1 (s1)",
+            "on",
+            Disconnected,
+            Healthy,
+            "No standby that counts is connected: commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            CatchingUp,
+            Healthy,
+            "only after s2 has flushed it",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            CatchingUp,
+            Healthy,
+            "s1 is still catching up and doesn't count until it streams.",
+        ),
+        (
+            "any 2 (s1, s2)",
+            "on",
+            CatchingUp,
+            Healthy,
+            "Only 1 of the 2 required standbys answers now: commits wait. s1 is still catching up",
+        ),
+        ("first 2 (s1)", "on", Healthy, Healthy, "no commit can ever return"),
+        (
+            "any 1 (s1, s2)",
+            "remote_write",
+            Silent,
+            Healthy,
+            "any 1 of s1, s2 has written it. If one more standby fails, commits wait.",
+        ),
+        (
+            "any 2 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "Only 1 of the 2 required standbys answers now: commits wait.",
+        ),
+        (
+            "first 1 (*)",
+            "on",
+            Healthy,
+            Healthy,
+            "A commit returns only after the first standby that connects has flushed it (* matches any name). PostgreSQL chooses from s1, s2. If one that counts freezes, commits wait.",
+        ),
+        (
+            "first 1 (*)",
+            "on",
+            Disconnected,
+            Disconnected,
+            "A commit returns only after the first standby that connects has flushed it (* matches any name). No standby that counts is connected: commits wait.",
+        ),
+        (
+            "first 1 (*)",
+            "on",
+            Healthy,
+            Silent,
+            "s2 is silent but still counts as connected: if it is one that counts, commits",
+        ),
+        (
+            "first 2 (s1, *)",
+            "on",
+            Healthy,
+            Silent,
+            "s2 is silent but still counts as connected, so commits wait",
+        ),
+        (
+            "any 1 (*)",
+            "on",
+            Disconnected,
+            Healthy,
+            "any standby that connects (s1, s2) has flushed it. If one more standby fails, commits wait.",
+        ),
+        (
+            "any 1 (s1, s2)",
+            "on",
+            Silent,
+            Disconnected,
+            "any 1 of s1, s2 has flushed it. None answers: commits wait.",
+        ),
+        (
+            "any 1 (s1)",
+            "on",
+            Silent,
+            Healthy,
+            "when s1 has flushed it. s1 does not answer: commits wait.",
+        ),
+        (
+            "any 2 (*)",
+            "on",
+            Silent,
+            Healthy,
+            "Only 1 of the 2 required standbys answers now: commits wait.",
+        ),
+        (
+            "any 3 (*)",
+            "on",
+            Healthy,
+            Healthy,
+            "Only 2 of the 3 required standbys stream: commits wait.",
+        ),
+        (
+            "first 1 (standby1)",
+            "on",
+            Healthy,
+            Healthy,
+            "No standby is called standby1",
+        ),
+        (
+            "first 1 (s1)",
+            "local",
+            Healthy,
+            Healthy,
+            "when x has flushed it; it waits for no standby. The rule doesn't matter",
+        ),
+    ];
+
+    #[test]
+    fn explanation_reflects_each_standby_state() {
+        let say = |rule: &str, level: &str, s1, s2| {
+            let rule: SyncRule = rule.parse().unwrap();
+            let known = [("s1", s1), ("s2", s2)];
+            let of = |name: &str| known.iter().find(|(n, _)| *n == name).map(|(_, standing)| *standing);
+            let star = rule.names().iter().any(|n| n == "*");
+            let named = rule.names().iter().map(String::as_str).filter(|n| *n != "*");
+            let others = known
+                .iter()
+                .map(|(n, _)| *n)
+                .filter(|n| star && !rule.names().iter().any(|m| m == n));
+            let one = |name: &str| SyncCandidate {
+                name: name.to_owned(),
+                state: of(name),
+                counts: false,
+                follows: None,
+            };
+            let sync_candidates: Vec<SyncCandidate> = named.chain(others).map(one).collect();
+            let level = level.parse().unwrap();
+            explain(
+                &rule,
+                &RuleContext {
+                    server: "x",
+                    level,
+                    sync_candidates: &sync_candidates,
+                    followed: [s1, s2] != [Disconnected, Disconnected],
+                    others: &[],
+                },
+            )
+        };
+        for (rule, level, s1, s2, part) in CASES {
+            let text = say(rule, level, *s1, *s2);
+            assert!(text.contains(part), "{text:?} lacks {part:?}");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! What a failover would do now: the election, applied to the last samples, and the acknowledged writes that its winner
+//! lacks.
+
+use crate::cluster::failover::election::{Election, ElectionResult, PollAnswer};
+use crate::cluster::replication::status::LinkStatus;
+use crate::cluster::replication::sync_rule::SyncRule;
+use crate::{Lsn, Model, Node, NodeName};
+
+/// The result of a failover that began now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// This standby would be promoted.
+    By {
+        node: NodeName,
+        /// Acknowledged writes of the lab's clients that it lacks: an estimate, see [`crate::cluster::work::acked_wal`].
+        missing_writes: u64,
+        /// Whether it also lacks WAL with writes that weren't counted: those of an earlier primary, or of other
+        /// programs.
+        may_lack_more: bool,
+        /// Bytes of WAL that it lacks, by the primary's last sample.
+        missing_bytes: u64,
+    },
+    /// The election would wait for these standbys.
+    WaitsFor(Vec<String>),
+}
+
+impl Model<'_> {
+    /// What a failover would do now; None without a primary or a standby.
+    pub fn takeover(self) -> Option<Takeover> {
+        let primary = self.primary_node()?;
+        let end = primary.sample.as_ref()?.wal;
+        let is_candidate = |n: &&Node| n.is_standby() && !self.has_diverged_from_primary(n);
+        let candidates = || self.nodes.iter().filter(is_candidate);
+        let answer = |node: &Node| {
+            if !node.is_responding() {
+                return None;
+            }
+
+            let sample = node.sample.as_ref()?;
+            // The primary's sample has both positions of one moment.
+            let lag = primary.is_responding().then(|| self.lag_of(node));
+            let gap = lag
+                .filter(|lag| matches!(lag.link, LinkStatus::Connected(_)))
+                .and_then(|l| l.unreceived_bytes());
+            let wal = gap.map_or(sample.wal, |bytes| Lsn(end.0.saturating_sub(bytes)));
+            Some(PollAnswer {
+                node: node.name.clone(),
+                timeline: sample.timeline,
+                wal: sample.promotion_limit().unwrap_or(wal),
+            })
+        };
+
+        let answers: Vec<PollAnswer> = candidates().filter_map(answer).collect();
+        let standbys: Vec<NodeName> = candidates().map(|n| n.name.clone()).collect();
+        let rule = self.sync_rule_without_primary();
+        let election = Election {
+            rule: rule.as_ref(),
+            standbys: &standbys,
+            answers: &answers,
+            delayed: &self.standbys_that_stay_behind(),
+        };
+
+        match election.elect(false) {
+            ElectionResult::NoStandby => None,
+            ElectionResult::Wait { missing_standbys, .. } => Some(Takeover::WaitsFor(missing_standbys)),
+            ElectionResult::Elected { node, loss_risk } => {
+                let winner_wal = answers.iter().find(|answer| answer.node == node)?.wal;
+                let has_guaranteed = loss_risk.is_none() && rule.as_ref().is_some_and(SyncRule::is_on);
+                let is_counted = self.ledger.acked_wal.covers(winner_wal) && !self.shared.has_external_clients;
+                let missing_writes = self.ledger.acked_wal.writes_after(winner_wal, has_guaranteed);
+                let may_lack_more = !is_counted && winner_wal < end;
+                Some(Takeover::By {
+                    node,
+                    missing_writes,
+                    may_lack_more,
+                    missing_bytes: end.bytes_ahead_of(winner_wal),
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The initial state of a lab, also after `reset`.
+
+use crate::cluster::command::CommandOrigin;
+use crate::cluster::command::action::Action;
+use crate::cluster::failover::detector::Detector;
+use crate::cluster::failover::handover::Timeline;
+use crate::cluster::messages::{Effect, LabConfig, OpOutput};
+use crate::cluster::network::links::Links;
+use crate::cluster::network::regions::Regions;
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::nodes::topology::NodePlan;
+use crate::cluster::patroni::Patroni;
+use crate::cluster::primaries::shared_rows::ConflictPolicy;
+use crate::cluster::restore::RecoveryLog;
+use crate::cluster::work::client_log::ClientLog;
+use crate::cluster::work::durability_guarantee::RuleCoverage;
+use crate::cluster::work::ledger::Ledger;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::{Lab, LabStage, ModelMut, Node, Writer};
+
+/// Sets up the groups and starts bring-up.
+pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
+    lab.init_groups(config.topology.groups());
+    lab.shared.lab = config.lab;
+    lab.shared.runtime = config.runtime;
+    lab.shared.source = config.source;
+    lab.shared.read_only = config.read_only;
+    lab.shared.script = config.script;
+    lab.shared.disk_floor = config.disk_floor;
+    lab.shared.topology = config.topology;
+    let writer = Writer {
+        first: config.writer.clone(),
+        plan: config.writer,
+        follows: true,
+        ..Writer::default()
+    };
+
+    lab.for_each_group(|model| {
+        model.heartbeat = true;
+        model.writer = writer.clone();
+        model.reset_to_topology();
+        model.reset_patroni();
+        Vec::new()
+    });
+    let id = lab.nth_mut(0).register_op(None, CommandOrigin::Lab);
+    vec![Effect::Run(id, Action::BringUp(lab.shared.topology.clone()))]
+}
+
+impl ModelMut<'_> {
+    /// Forgets what was observed of Patroni. A bring-up observes it again before it ends.
+    pub(crate) fn reset_patroni(&mut self) {
+        let topology = &self.shared.topology;
+        let nodes = topology.nodes.iter().map(|plan| &plan.name);
+        self.group.patroni = topology.patroni.map(|plan| Patroni::new(plan, nodes));
+    }
+
+    fn reset_to_topology(&mut self) {
+        let topology = self.shared.topology.clone();
+        let is_in_group = |plan: &&NodePlan| self.group_name.is_none() || plan.group == self.group_name;
+        let plans: Vec<&NodePlan> = topology.nodes.iter().filter(is_in_group).collect();
+        self.nodes = plans
+            .iter()
+            .map(|n| Node::new(n.name.clone(), n.upstream.clone()))
+            .collect();
+        self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
+
+        self.shared.links = Links::default();
+        self.archive.reset(topology.archive);
+        self.shared.regions = Regions::from_topology(&topology);
+        self.shared.subscriptions = topology.subscriptions;
+    }
+
+    /// Forgets everything that happened before a `reset`.
+    pub(crate) fn reset_state(&mut self, output: &OpOutput) -> Vec<Effect> {
+        self.reset_to_topology();
+        self.group.writer.plan.clone_from(&self.group.writer.first);
+        self.readers.set_plan(None);
+        self.heartbeat = true;
+        self.reported_waiting = 0;
+        self.seen_promotion = None;
+        self.handovers.clear();
+        self.late_standbys.clear();
+        self.timelines.clear();
+        self.rejoins.clear();
+        self.recovery = RecoveryLog::default();
+        self.shared.copies = None;
+        self.shared.exam = None;
+        self.shared.shop = None;
+        self.shared.comparisons.clear();
+        self.shared.traces.clear();
+        self.writer.away = None;
+        self.writer.guests = None;
+        self.shared.subscription_status.clear();
+        self.shared.conflict_policy = ConflictPolicy::Off;
+        for node in &mut self.nodes {
+            node.state = NodeState::Running;
+        }
+
+        let mut effects = start_writer_and_heartbeat(self, output);
+        if self.shared.watch.take().is_some() {
+            effects.push(Effect::Watch(None));
+        }
+        effects
+    }
+}
+
+/// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
+pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
+    let OpOutput::BroughtUp {
+        ms,
+        postgres,
+        system_identifier,
+        others,
+        samples,
+        platform,
+    } = output
+    else {
+        return Vec::new();
+    };
+
+    model.shared.stage = LabStage::Live;
+    model.shared.bring_up_ms = Some(*ms);
+    let now = model.shared.now;
+    for subscription in &mut model.shared.subscription_status {
+        subscription.since = now;
+    }
+
+    model.shared.postgres.clone_from(postgres);
+    let identifiers: Vec<u64> = std::iter::once(*system_identifier)
+        .chain(others.iter().copied())
+        .collect();
+    model.system_identifier = identifiers.get(model.number).copied();
+    model.foreign_node = None;
+    model.shared.platform.clone_from(platform);
+    model.shared.phase.clear();
+
+    if model.number == 0 {
+        if let Some(why) = &platform.no_freezer {
+            let text = format!("nodes can't be frozen here: {why}");
+            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+        }
+
+        if let Some(why) = &platform.direct_links {
+            let text = format!("links between nodes are direct and can't be faulted: {why}");
+            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+        }
+
+        if let Some(why) = &platform.sidecar_reason {
+            model.log(
+                Actor::Lab,
+                Tone::Plain,
+                format!("a sidecar container relays the links between the nodes, because {why}"),
+            );
+        }
+    }
+
+    model.ledger = Ledger::default();
+    model.writer.log = ClientLog::default();
+    model.verification = None;
+    model.unsafe_election = None;
+    model.rule_coverage = RuleCoverage::default();
+    model.sampled_rule = None;
+    model.shared.sql = None;
+    model.shared.user_sql = None;
+    model.shared.sql_results.clear();
+    model.shared.sessions.clear();
+    model.writer.follows = true;
+    model.group.writer.plan.target.clone_from(&model.group.primary);
+
+    // No earlier target has writes left to answer.
+    model.group.writer.arrived.clone_from(&model.group.primary);
+
+    for node in &mut model.nodes {
+        node.phase = None;
+        node.history = Some(0);
+        if node.sample.is_none()
+            && let Some((_, sample)) = samples.iter().find(|(name, _)| *name == node.name)
+        {
+            node.sample = Some(sample.clone());
+            node.sampled_at = Some(now);
+            if node.state == NodeState::Created {
+                node.state = NodeState::Running;
+                node.state_since = now;
+            }
+        }
+    }
+
+    if let Some(node) = model.primary.clone() {
+        model.timelines = vec![Timeline {
+            id: 1,
+            parent: None,
+            fork: None,
+            node,
+            at: model.shared.now,
+            parent_index: None,
+        }];
+    }
+
+    model.detector = Detector::default();
+    let heartbeat_target = if model.heartbeat { model.primary.clone() } else { None };
+    model.heartbeat_since = model.shared.now;
+    vec![
+        Effect::Writer(model.writer.plan.clone()),
+        Effect::Heartbeat(heartbeat_target),
+        Effect::Probe(None),
+    ]
+}

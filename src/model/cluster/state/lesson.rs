@@ -1,0 +1,57 @@
+//! What the layers below `lessons` may know of the lesson.
+
+use crate::Shared;
+use crate::cluster::command::action::SqlRights;
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::lessons::script::Script;
+
+impl Shared {
+    /// The rights of SQL from this origin.
+    pub fn sql_rights(&self, origin: CommandOrigin) -> SqlRights {
+        if origin == CommandOrigin::Script {
+            SqlRights::Lesson
+        } else if self.lesson().is_some_and(|lesson| lesson.limits_learner_sql) {
+            SqlRights::Learner
+        } else {
+            SqlRights::Superuser
+        }
+    }
+
+    /// The lesson that plays, or the one that was left.
+    pub fn lesson(&self) -> Option<&Script> {
+        self.script.as_ref().or(self.suspended_script.as_ref())
+    }
+
+    pub(crate) fn lesson_mut(&mut self) -> Option<&mut Script> {
+        self.script.as_mut().or(self.suspended_script.as_mut())
+    }
+
+    /// Whether the causes of problems would give the answer of a task away.
+    pub(crate) fn hides_causes(&self) -> bool {
+        self.lesson().is_some_and(Script::hides_causes)
+    }
+
+    /// Whether the SQL of the lesson's current step is meant to fail, or may.
+    pub(crate) fn expects_sql_error(&self) -> bool {
+        self.lesson().is_some_and(Script::expects_sql_error)
+    }
+
+    /// Whether the lesson's current step is retrying its statement.
+    pub(crate) fn is_retrying_statement(&self) -> bool {
+        self.script.as_ref().is_some_and(Script::is_retrying)
+    }
+
+    /// Why the lesson's task doesn't let the learner run a command, if it doesn't.
+    pub(crate) fn why_task_refuses(&self, command: &Command) -> Option<String> {
+        // In homework, leaving the lesson doesn't lift a task's restriction.
+        let homework = self.suspended_script.as_ref().filter(|script| script.hand_in.is_some());
+        self.script.as_ref().or(homework)?.why_task_refuses(command)
+    }
+
+    /// Records that the learner has asked for the causes that a task hides.
+    pub(crate) fn record_why(&mut self) {
+        if let Some(lesson) = self.lesson_mut() {
+            lesson.record_why();
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! What all groups of a lab have in common: time, engine, links, operations, journal and lesson.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::command::CommandOrigin;
+use crate::cluster::messages::Platform;
+use crate::cluster::network::links::{Links, Traffic};
+use crate::cluster::network::regions::Regions;
+use crate::cluster::nodes::sql_result::SqlResult;
+use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
+use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
+use crate::cluster::nodes::watch::Watch;
+use crate::cluster::primaries::shared_rows::{ConflictPolicy, DiffResult};
+use crate::cluster::primaries::subscriptions::SubscriptionStatus;
+use crate::cluster::work::comparison::ComparisonTable;
+use crate::cluster::work::exam::{Grade, Trial};
+use crate::cluster::work::shop::ShopActivity;
+use crate::cluster::work::trace::CommitTrace;
+use crate::lessons::script::Script;
+use crate::vocabulary::journal::Journal;
+use crate::{Fault, NodeName, Op, OpId, Stamp};
+
+/// Whether the lab starts, runs, or has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LabStage {
+    /// The nodes are being created.
+    #[default]
+    Starting,
+    Live,
+    /// Bring-up or `reset` failed, for this reason.
+    Failed(String),
+}
+
+/// The state that all groups share.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Shared {
+    /// The time of the latest message.
+    pub now: Stamp,
+    /// Whether the lab is starting, live or failed.
+    pub stage: LabStage,
+    /// The lab's id.
+    pub lab: String,
+    /// The names of the groups; empty in a lab of one group.
+    pub group_names: Vec<GroupName>,
+    /// "docker" or "process".
+    pub runtime: String,
+    /// The image, or the directory with PostgreSQL's programs.
+    pub source: String,
+    /// The server's version, once known.
+    pub postgres: String,
+    /// What `reset` returns to.
+    pub topology: Topology,
+    /// Whether actions are refused.
+    pub read_only: bool,
+    /// What bring-up is doing.
+    pub phase: String,
+    /// How long bring-up took, in milliseconds, once it is done.
+    pub bring_up_ms: Option<u64>,
+    /// What can be done to nodes and links here, once known.
+    pub platform: Platform,
+    /// Since when the engine hasn't answered, and why.
+    pub engine_down: Option<(Stamp, String)>,
+    /// Free bytes on the disk of the nodes' data at the last sample; None where that can't be seen.
+    pub disk_free: Option<u64>,
+    /// The writer stops when fewer bytes are free; 0 turns that off.
+    pub disk_floor: u64,
+    /// Whether the writer has stopped for that reason.
+    pub disk_low: bool,
+    /// The faults of all links, also of links that don't exist yet.
+    pub links: Links,
+    /// In a lab of several groups: the faults of all nodes, each with the number of its group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_faults: Vec<(usize, Fault)>,
+    /// Likewise, the problems that need a badge in the header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problem_badges: Vec<(usize, String)>,
+    /// Where nodes and clients are. Faults come on top of the distances.
+    #[serde(rename = "places")]
+    pub regions: Regions,
+    /// The primary of each named group.
+    #[serde(rename = "heads")]
+    pub primaries: BTreeMap<GroupName, NodeName>,
+    /// Which group subscribes to which now; `topology` has the initial set.
+    pub subscriptions: Vec<Subscription>,
+    /// The status of each subscription.
+    pub subscription_status: Vec<SubscriptionStatus>,
+    /// The status of the subscriptions between groups that were created by hand. The lab only shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unplanned_status: Vec<SubscriptionStatus>,
+    /// Two groups, and the last comparison of their copies.
+    pub copies: Option<([GroupName; 2], DiffResult)>,
+    /// When `copies` was last compared.
+    pub compared_at: Stamp,
+    #[serde(rename = "settling")]
+    pub conflict_policy: ConflictPolicy,
+    /// The last measurements of `compare`, one table for each subject.
+    #[serde(rename = "measured")]
+    pub comparisons: Vec<ComparisonTable>,
+    /// The last two traced commits, the latest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traces: Vec<CommitTrace>,
+    /// The last trial of an exam, its grade, and why.
+    pub exam: Option<(Trial, Grade, String)>,
+    /// What the shop did in the last trial of the command `exam`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shop: Option<ShopActivity>,
+    /// The traffic of the links.
+    pub traffic: Vec<Traffic>,
+    /// Whether programs other than the lab's own have connected to its servers.
+    #[serde(rename = "has_programs")]
+    pub has_external_clients: bool,
+    /// When replab last resumed after a stall: no server is to blame for silence before that.
+    #[serde(rename = "stood_still")]
+    pub stall_ended_at: Option<Stamp>,
+    /// The result of the last `sql`, and its node.
+    pub sql: Option<(NodeName, SqlResult)>,
+    /// The same for the last one that the user ran: a lesson may run its own right after it.
+    #[serde(rename = "own_sql")]
+    pub user_sql: Option<(NodeName, SqlResult)>,
+    /// The results of the last operations that ran SQL.
+    #[serde(rename = "answers")]
+    pub sql_results: BTreeMap<OpId, SqlResult>,
+    /// The query of `watch`, and its results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watch: Option<Watch>,
+    /// The persistent sessions, by name.
+    pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
+    /// How the last operations ended, for a lesson that waits for them: None means success.
+    #[serde(rename = "ended")]
+    pub finished_ops: BTreeMap<OpId, Option<String>>,
+    /// Operations in progress.
+    pub ops: BTreeMap<OpId, Op>,
+    /// The number of the next operation.
+    pub next_op: u64,
+    pub journal: Journal,
+    /// The lesson, if one plays.
+    pub script: Option<Script>,
+    /// A lesson that was left and can be resumed.
+    #[serde(rename = "set_aside")]
+    pub suspended_script: Option<Script>,
+}
+
+impl Shared {
+    /// The image that the nodes' containers are created from; None where nodes are processes.
+    pub fn container_image(&self) -> Option<&str> {
+        (self.runtime == "docker").then_some(&self.source)
+    }
+
+    /// Whether the lab's steps can be shown as commands for a shell: these name the nodes' containers.
+    pub fn can_show_steps_as_shell(&self) -> bool {
+        self.container_image().is_some()
+    }
+
+    /// Whether a command is a part of the running trial, not an action of the learner.
+    pub fn is_from_exam(&self, origin: CommandOrigin) -> bool {
+        matches!(
+            (origin, &self.exam),
+            (CommandOrigin::External(_), Some((_, Grade::Running, _)))
+        )
+    }
+}

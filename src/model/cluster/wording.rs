@@ -1,0 +1,255 @@
+//! Journal messages about events that no command caused.
+
+use crate::cluster::failover::downtime;
+use crate::cluster::failover::lineage::HistoryEntry;
+use crate::cluster::nodes::sample::{LockWait, OtherSlots, SlotRow};
+use crate::cluster::primaries::subscriptions::SubscriptionStatus;
+use crate::vocabulary::journal::Tone;
+use crate::vocabulary::terms::WalStatus;
+use crate::vocabulary::text::{count_with_noun, singular_or_plural};
+use crate::{Model, Node, NodeName};
+
+/// For a running node that can't be queried, with the error of the server or the operating system.
+pub fn describe_unreachable_node(name: &NodeName, why: &str) -> String {
+    if why.contains("53300") {
+        return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");
+    }
+
+    // 57P03 is cannot_connect_now: the server starts or shuts down.
+    let what = if !why.contains("57P03") {
+        "does not answer SQL"
+    } else if why.contains("shutting down") {
+        "does not accept connections any more"
+    } else {
+        "does not accept connections yet"
+    };
+    format!("{name} {what} ({why})")
+}
+
+/// For sessions that wait for a lock.
+pub fn describe_lock_wait(name: &NodeName, locked: &LockWait) -> String {
+    let LockWait {
+        waiting,
+        table,
+        pid,
+        holder,
+        query,
+        open_s,
+    } = locked;
+    let sessions = count_with_noun(*waiting, "session");
+    let wait = singular_or_plural(*waiting, "waits", "wait");
+    let holder = if holder.is_empty() {
+        String::new()
+    } else {
+        format!(" ({holder})")
+    };
+
+    format!(
+        "{sessions} on {name} {wait} for a lock on {table}. Process {pid}{holder} holds it, in a transaction that has been open for {open_s} s; its last \
+         statement is `{query}`. End that transaction: `sql {name} SELECT pg_terminate_backend({pid})`"
+    )
+}
+
+/// For a standby whose log says that its upstream's timeline forked off before the standby's own position.
+pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
+    let upstream = model.node(name).and_then(|n| n.upstream.clone());
+    let Some(upstream) = upstream else {
+        return format!("{name} can't follow its upstream: their histories have diverged");
+    };
+
+    let why = describe_wal_past_fork(model, name, &upstream);
+    let fix = describe_divergence_fix(model, name);
+    format!("{name} can't follow {upstream}: {why}. It still serves reads; {fix}")
+}
+
+fn describe_wal_past_fork(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let pair = model.history_pair(name, upstream);
+    match (pair.node.last(), pair.source.get(pair.node.len())) {
+        (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
+            format!(
+                "{name} has replayed more of {own} than {} had when it started timeline {}",
+                next.by, next.id
+            )
+        }
+        _ => format!("{name} has replayed WAL that is not part of {upstream}'s history"),
+    }
+}
+
+/// For a standby whose history differs from its upstream's.
+pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let why = describe_histories(model, name, upstream);
+    let fix = describe_divergence_fix(model, name);
+    format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; {fix}")
+}
+
+fn describe_divergence_fix(model: Model, name: &NodeName) -> String {
+    if model.patroni.is_some() {
+        "Patroni rewinds it if it can".to_owned()
+    } else {
+        format!("`rejoin {name}` fixes it")
+    }
+}
+
+/// How a standby's history differs from its upstream's, by the timelines that the lab has seen, else by its log.
+pub fn describe_divergence(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let nodes = model.node(name).zip(model.node(upstream));
+    if nodes.is_some_and(|(node, upstream)| model.has_diverged_from(node, upstream)) {
+        describe_histories(model, name, upstream)
+    } else {
+        describe_wal_past_fork(model, name, upstream)
+    }
+}
+
+fn describe_histories(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let pair = model.history_pair(name, upstream);
+    let last_timeline = |history: &[HistoryEntry]| {
+        history
+            .last()
+            .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
+    };
+    match pair.describe_timeline_id_clash() {
+        Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
+        None => format!(
+            "{name} is on {}, and {upstream} on {}",
+            last_timeline(&pair.node),
+            last_timeline(&pair.source)
+        ),
+    }
+}
+
+/// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
+pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
+    let during = model
+        .active_commands()
+        .find(|command| downtime::may_stop_node(model, command, node));
+    match (message, during) {
+        ("", Some(command)) => {
+            format!(
+                "the session {session} is gone: its connection to {node} ended without a message during `{command}`"
+            )
+        }
+        ("", None) => format!(
+            "the session {session} is gone: its connection to {node} ended without a message. A killed server process sends none"
+        ),
+        (message, _) => format!("{node} has ended the session {session}: {message}"),
+    }
+}
+
+/// For a slot whose `wal_status` has changed; if it is lost, with PostgreSQL's reason where it gives one.
+/// A slot that no standby of this node uses may belong to a former standby, another program or the user.
+pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
+    let slot = &row.name;
+    let status = row.wal_status.unwrap_or(WalStatus::Unknown);
+    let uses_slot = |node: &&Node| !row.logical && node.slot_name() == Some(slot) && node.follows(on);
+    let standby = model.nodes.iter().find(uses_slot).map(|node| node.name.as_str());
+    let subscription = model
+        .shared
+        .subscription_status
+        .iter()
+        .find(|subscription| subscription.publisher == *on && subscription.name() == *slot);
+
+    let who = match subscription {
+        Some(subscription) => subscription.to.as_str(),
+        None => standby.unwrap_or("its consumer"),
+    };
+
+    let why = row
+        .invalidated
+        .as_ref()
+        .map_or(String::new(), |why| format!(" ({why})"));
+    let is = format!("the slot {slot} on {on} is {status}{why}");
+    match status {
+        WalStatus::Reserved => (Tone::Good, format!("{is}: it keeps no more WAL than max_wal_size")),
+        WalStatus::Extended => (
+            Tone::Warn,
+            format!("{is}: it makes {on} keep more WAL than max_wal_size"),
+        ),
+        WalStatus::Unreserved => (
+            Tone::Warn,
+            format!("{is}: beyond max_slot_wal_keep_size; at the next checkpoint it is lost unless {who} catches up"),
+        ),
+        WalStatus::Lost if let Some(SubscriptionStatus { from, to, .. }) = subscription => (
+            Tone::Bad,
+            format!(
+                "{is}: {to} gets nothing more of what {from} writes. `leave {to}`, then `join {from} {to}` subscribes again; \
+                 what {to} has missed stays missing"
+            ),
+        ),
+        WalStatus::Lost if standby.is_none() => (
+            Tone::Bad,
+            format!(
+                "{is}: it can't be used any more, and no standby of {on} streams from it. \
+                 `sql {on} SELECT pg_drop_replication_slot('{slot}')` drops it"
+            ),
+        ),
+        WalStatus::Lost if model.has_archive() => (
+            Tone::Bad,
+            format!(
+                "{is}: {who} can't stream the WAL that it lacks. `archive fetch {who}` lets it catch up from the archive"
+            ),
+        ),
+        WalStatus::Lost => (
+            Tone::Bad,
+            format!(
+                "{is}: the standby {who} can't use this slot any more. `rejoin {who}` brings the standby back with a new slot"
+            ),
+        ),
+        WalStatus::Unknown => (Tone::Plain, is),
+    }
+}
+
+/// For the slots of other programs on a node that is a standby again.
+pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
+    let source = &slots.source;
+    let mut sentences = Vec::new();
+    if let Some(first) = slots.kept.first() {
+        sentences.push(format!(
+            "{node} still has slots of other programs: {}. They did not move to {source}. Each keeps its WAL on {node} until it is dropped: \
+             `sql {node} SELECT pg_drop_replication_slot('{first}')`",
+            slots.kept.join(", ")
+        ));
+    }
+
+    if !slots.gone.is_empty() {
+        let gone = slots.gone.join(", ");
+        sentences.push(format!(
+            "Slots of other programs were discarded with the old data of {node}: {gone}"
+        ));
+    }
+
+    if !slots.moved.is_empty() {
+        let moved = slots.moved.join(", ");
+        sentences.push(format!(
+            "Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"
+        ));
+    }
+
+    let needs_attention = !slots.kept.is_empty() || !slots.gone.is_empty();
+    let tone = if needs_attention { Tone::Warn } else { Tone::Plain };
+    (tone, sentences.join(". "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn foreign_slots_are_reported_with_cost_and_drop_command() {
+        let all = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+        let name = |text: &str| text.parse::<NodeName>().expect("a name");
+        let slots = |kept: &[&str], moved: &[&str]| OtherSlots {
+            source: name("s1"),
+            kept: all(kept),
+            moved: all(moved),
+            gone: Vec::new(),
+        };
+        let (tone, text) = describe_foreign_slots(&name("p"), &slots(&["archiver", "cdc"], &["app"]));
+        assert_eq!(tone, Tone::Warn);
+        assert_eq!(
+            text,
+            "p still has slots of other programs: archiver, cdc. They did not move to s1. Each keeps its WAL on p until it is dropped: \
+             `sql p SELECT pg_drop_replication_slot('archiver')`. Failover slots are on s1 now, and p has dropped its old ones: app"
+        );
+        assert_eq!(describe_foreign_slots(&name("p"), &slots(&[], &["app"])).0, Tone::Plain);
+    }
+}

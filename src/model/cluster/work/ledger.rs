@@ -1,0 +1,354 @@
+//! The ledger: every write that clients tried and how it was answered, as ranges per client.
+//!
+//! tried = acked + warned + failed + unknown + pending, always. An acknowledged write counts as guaranteed only if the
+//! samples of the primary before and after it show the same synchronous rule active, with no change in progress.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::work::acked_wal::AckedWal;
+use crate::vocabulary::ranges::Ranges;
+use crate::vocabulary::text::joined;
+
+/// What the client learned of one write. Never decided by time; see `docs/decisions/05-durability-guarantees.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Ack {
+    /// `CommandComplete` with the expected tag.
+    Acked,
+    /// The same, after the WARNING that the wait for a synchronous standby was cancelled.
+    AckedWithWarning,
+    /// An ERROR followed by `ReadyForQuery`.
+    Failed,
+    /// Anything else: the connection ended, the server sent FATAL.
+    Unknown,
+}
+
+/// Consecutive writes of one client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdRange {
+    pub client: u32,
+    /// First sequence number.
+    pub first: u64,
+    /// Last sequence number, inclusive.
+    pub last: u64,
+}
+
+impl IdRange {
+    pub fn count(&self) -> u64 {
+        self.last - self.first + 1
+    }
+}
+
+/// Sets of write ids, per client.
+pub type WriteIds = BTreeMap<u32, Ranges>;
+
+/// How many ids there are.
+pub fn count(ids: &WriteIds) -> u64 {
+    ids.values().map(Ranges::count).sum()
+}
+
+/// `a` without `b`, per client.
+pub fn ids_difference(a: &WriteIds, b: &WriteIds) -> WriteIds {
+    map_ranges(a, |client, set| {
+        b.get(client).map_or_else(|| set.clone(), |other| set.difference(other))
+    })
+}
+
+/// The ids in both.
+pub fn ids_intersection(a: &WriteIds, b: &WriteIds) -> WriteIds {
+    map_ranges(a, |client, set| {
+        b.get(client)
+            .map_or_else(Ranges::default, |other| set.intersection(other))
+    })
+}
+
+/// The first few ids as ranges: `1: 5-9`.
+pub fn format_first_ids(ids: &WriteIds) -> String {
+    const SHOWN: usize = 4;
+    let format_range = |client: &u32, (first, last): &(u64, u64)| {
+        if first == last {
+            format!("{client}: {first}")
+        } else {
+            format!("{client}: {first}-{last}")
+        }
+    };
+    let mut ranges = ids
+        .iter()
+        .flat_map(|(client, set)| set.as_slice().iter().map(move |range| format_range(client, range)));
+
+    let shown = joined(ranges.by_ref().take(SHOWN), ", ");
+    if ranges.next().is_some() {
+        format!("{shown}, ...")
+    } else {
+        shown
+    }
+}
+
+/// The ids in either.
+pub fn ids_union(a: &WriteIds, b: &WriteIds) -> WriteIds {
+    let mut all = a.clone();
+    add_all(&mut all, b);
+    all
+}
+
+fn add_all(ids: &mut WriteIds, added: &WriteIds) {
+    for (client, set) in added {
+        ids.entry(*client).or_default().extend(set);
+    }
+}
+
+/// Replaces the ids of each client by what `map` returns, and drops the clients that have none left.
+fn map_ranges(ids: &WriteIds, map: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
+    ids.iter()
+        .map(|(client, set)| (*client, map(client, set)))
+        .filter(|(_, set)| !set.is_empty())
+        .collect()
+}
+
+fn add_range(ids: &mut WriteIds, range: IdRange) {
+    ids.entry(range.client).or_default().insert(range.first, range.last);
+}
+
+/// The totals that are shown and reported.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerCounts {
+    pub tried: u64,
+    /// Acknowledged without a warning.
+    pub acked: u64,
+    /// Acknowledged with the warning that no standby confirmed.
+    pub acked_with_warning: u64,
+    /// Refused with an error.
+    pub failed: u64,
+    /// No answer: it may be there or not.
+    pub unknown: u64,
+    /// Still in progress.
+    pub pending: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    /// All writes that were tried.
+    pub tried: WriteIds,
+    /// Acknowledged without a warning.
+    pub acked: WriteIds,
+    /// Acknowledged with a warning.
+    pub warned: WriteIds,
+    /// Refused with an error.
+    pub failed: WriteIds,
+    /// Without an answer.
+    pub unknown: WriteIds,
+    /// Acknowledged writes that a synchronous rule guarantees.
+    #[serde(rename = "promised")]
+    pub guaranteed: WriteIds,
+    /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
+    fresh: WriteIds,
+    /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be
+    /// known.
+    open: WriteIds,
+    /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
+    #[serde(rename = "ended")]
+    pub voided: BTreeMap<String, WriteIds>,
+    /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
+    #[serde(rename = "ruled")]
+    pub had_sync_rule: bool,
+    /// Whether a write was ever acknowledged with `synchronous_commit = off`, so that a crash alone may lose it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_unflushed_commits: bool,
+    /// Where in the primary's WAL the latest acknowledged writes are.
+    #[serde(default)]
+    pub acked_wal: AckedWal,
+    counts: LedgerCounts,
+}
+
+impl Ledger {
+    /// Adds writes, before they are sent.
+    pub fn record_attempts(&mut self, ranges: &[IdRange]) {
+        for range in ranges {
+            add_range(&mut self.tried, *range);
+            self.counts.tried += range.count();
+        }
+    }
+
+    pub fn record_acks(&mut self, answers: &[(IdRange, Ack)]) {
+        for (range, ack) in answers {
+            let (set, total) = match ack {
+                Ack::Acked => (&mut self.acked, &mut self.counts.acked),
+                Ack::AckedWithWarning => (&mut self.warned, &mut self.counts.acked_with_warning),
+                Ack::Failed => (&mut self.failed, &mut self.counts.failed),
+                Ack::Unknown => (&mut self.unknown, &mut self.counts.unknown),
+            };
+            add_range(set, *range);
+            *total += range.count();
+
+            if *ack == Ack::Acked {
+                add_range(&mut self.fresh, *range);
+            }
+            if matches!(ack, Ack::Acked | Ack::AckedWithWarning) {
+                self.acked_wal.record_acks(range.count());
+            }
+        }
+    }
+
+    /// How many writes were acknowledged without a warning since the last sample of the primary, and may be guaranteed.
+    pub fn undecided_count(&self) -> u64 {
+        count(&self.fresh)
+    }
+
+    /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns
+    /// whether any is.
+    pub fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
+        let fresh = std::mem::take(&mut self.fresh);
+        if is_guaranteed {
+            add_all(&mut self.guaranteed, &fresh);
+        }
+        is_guaranteed && !fresh.is_empty()
+    }
+
+    /// Records that another node has become the primary. It will never be known whether the writes were guaranteed that
+    /// were acknowledged since the old primary's last sample.
+    pub fn record_primary_change(&mut self) {
+        self.acked_wal = AckedWal::default();
+        add_all(&mut self.open, &std::mem::take(&mut self.fresh));
+    }
+
+    /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). The writes that were
+    /// acknowledged since the primary's last sample are included only if `record_primary_change` was called first.
+    pub fn void_guarantees(&mut self, why: &str) {
+        let guaranteed = std::mem::take(&mut self.guaranteed);
+        let perhaps_guaranteed = std::mem::take(&mut self.open);
+        let voided = ids_union(&guaranteed, &perhaps_guaranteed);
+        if !voided.is_empty() {
+            add_all(self.voided.entry(why.to_owned()).or_default(), &voided);
+        }
+    }
+
+    /// Acknowledged writes of which it isn't known whether they were guaranteed.
+    pub fn ids_with_unknown_guarantee(&self) -> WriteIds {
+        ids_union(&self.open, &self.fresh)
+    }
+
+    pub fn counts(&self) -> LedgerCounts {
+        let counts = self.counts;
+        let answered = counts.acked + counts.acked_with_warning + counts.failed + counts.unknown;
+        LedgerCounts {
+            pending: counts.tried.saturating_sub(answered),
+            ..counts
+        }
+    }
+
+    /// Whether every answer belongs to a write that was tried, and no write has two answers.
+    pub fn is_consistent(&self) -> bool {
+        let answers = [&self.acked, &self.warned, &self.failed, &self.unknown];
+        let total: u64 = answers.iter().map(|ids| count(ids)).sum();
+        let union = answers.iter().fold(WriteIds::new(), |all, ids| ids_union(&all, ids));
+        let counts = self.counts;
+
+        count(&union) == total
+            && ids_difference(&union, &self.tried).is_empty()
+            && total == counts.acked + counts.acked_with_warning + counts.failed + counts.unknown
+            && count(&self.tried) == counts.tried
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn one(client: u32, seq: u64) -> IdRange {
+        IdRange {
+            client,
+            first: seq,
+            last: seq,
+        }
+    }
+
+    proptest! {
+        /// Against a map from id to answer, the plainest ledger there is.
+        #[test]
+        fn ledger_agrees_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
+            let mut ledger = Ledger::default();
+            let mut naive = HashMap::<(u32, u64), Option<Ack>>::new();
+            let mut next = HashMap::<u32, u64>::new();
+            let mut guaranteed = 0;
+            let mut fresh = 0;
+            for (client, what, keep) in events {
+                let seq = next.entry(client).or_insert(1);
+                let ack = match what {
+                    0 => Ack::Acked,
+                    1 => Ack::AckedWithWarning,
+                    2 => Ack::Failed,
+                    3 => Ack::Unknown,
+                    _ => {
+                        ledger.resolve_guarantee(keep);
+                        guaranteed += if keep { fresh } else { 0 };
+                        fresh = 0;
+                        continue;
+                    }
+                };
+
+                ledger.record_attempts(&[one(client, *seq)]);
+                naive.insert((client, *seq), None);
+                if keep {
+                    ledger.record_acks(&[(one(client, *seq), ack)]);
+                    naive.insert((client, *seq), Some(ack));
+                    fresh += u64::from(ack == Ack::Acked);
+                }
+                *seq += 1;
+            }
+
+            let count_of = |ack| naive.values().filter(|a| **a == ack).count() as u64;
+            prop_assert_eq!(ledger.counts(), LedgerCounts {
+                tried: naive.len() as u64,
+                acked: count_of(Some(Ack::Acked)),
+                acked_with_warning: count_of(Some(Ack::AckedWithWarning)),
+                failed: count_of(Some(Ack::Failed)),
+                unknown: count_of(Some(Ack::Unknown)),
+                pending: count_of(None),
+            });
+            prop_assert!(ledger.is_consistent());
+            prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (guaranteed, fresh));
+        }
+    }
+
+    #[test]
+    fn voided_guarantees_are_grouped_by_reason() {
+        let mut ledger = Ledger::default();
+        let acked = |ledger: &mut Ledger, seq: u64| {
+            ledger.record_attempts(&[one(1, seq)]);
+            ledger.record_acks(&[(one(1, seq), Ack::Acked)]);
+        };
+        acked(&mut ledger, 1);
+        ledger.resolve_guarantee(true);
+        acked(&mut ledger, 2);
+        ledger.void_guarantees("the rule had changed");
+        assert_eq!(
+            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (0, 1),
+            "the last one is of the new rule"
+        );
+        ledger.record_primary_change();
+        ledger.void_guarantees("s2 was ahead");
+        assert_eq!(
+            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (0, 0)
+        );
+        let ended: Vec<(&str, u64)> = ledger
+            .voided
+            .iter()
+            .map(|(why, ids)| (why.as_str(), count(ids)))
+            .collect();
+        assert_eq!(ended, [("s2 was ahead", 1), ("the rule had changed", 1)]);
+    }
+
+    #[test]
+    fn ack_without_attempt_is_inconsistent() {
+        let mut ledger = Ledger::default();
+        ledger.record_acks(&[(one(1, 1), Ack::Acked)]);
+        assert!(!ledger.is_consistent());
+    }
+}

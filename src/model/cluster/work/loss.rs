@@ -1,0 +1,275 @@
+//! Describes the losses of a verification: "lost" only if every node that may still have a write was read, "stranded"
+//! while a node is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that
+//! breaks no durability guarantee.
+
+use crate::NodeName;
+use crate::cluster::work::verdict::{Verdict, Verification};
+use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_plural};
+
+/// The severity of a part of the description.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LossSeverity {
+    /// Nothing is missing.
+    Intact,
+    /// Missing on the primary, but not gone.
+    Missing,
+    Lost,
+    /// Neither good nor bad.
+    Info,
+}
+
+impl Verification {
+    /// The parts of the sentence about losses, each with its severity.
+    pub fn loss_phrases(&self) -> Vec<(LossSeverity, String)> {
+        let primary = match &self.primary {
+            Some(primary) if self.evaluated => primary,
+            _ => return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())],
+        };
+
+        let mut parts = Vec::new();
+        if let Some(text) = self.describe_split_brain_costs() {
+            parts.push((LossSeverity::Missing, text));
+        }
+
+        if self.lost == 0 {
+            parts.push((
+                LossSeverity::Intact,
+                format!("every acknowledged write of the lab's clients is on {primary}"),
+            ));
+        }
+
+        let stranded = self.stranded;
+        let found_nowhere = self.lost.saturating_sub(stranded);
+        let reports_stranded = stranded > 0 && !self.split_brain_explains_stranded(primary);
+
+        // While a node is unread, the first number is all that the primary lacks, and the stranded writes are a part of
+        // it.
+        let includes_stranded = reports_stranded && found_nowhere > 0 && !self.unread.is_empty();
+        if found_nowhere > 0 {
+            let count = if includes_stranded { self.lost } else { found_nowhere };
+            parts.push(self.describe_missing_writes(primary, count));
+        }
+
+        if reports_stranded {
+            let many = if found_nowhere > 0 {
+                stranded.to_string()
+            } else {
+                format_acked_write_count(stranded)
+            };
+            let are = singular_or_plural(stranded, "is", "are");
+            let on = joined(self.held.keys(), " and ");
+            let text = if includes_stranded {
+                format!("{many} of them {are} on {on}")
+            } else {
+                format!("{many} {are} stranded: on {on}, not on {primary}")
+            };
+            parts.push((LossSeverity::Missing, text));
+        }
+
+        if self.lost_warned > 0 {
+            let were = singular_or_plural(self.lost_warned, "was", "were");
+            parts.push((
+                LossSeverity::Info,
+                format!("{} of them {were} acknowledged with a warning", self.lost_warned),
+            ));
+        }
+
+        if let Some(wal) = &self.missing_wal {
+            parts.push((LossSeverity::Missing, wal.describe(primary)));
+        }
+
+        if let Some(text) = self.describe_unknown_outcomes() {
+            parts.push((LossSeverity::Info, text));
+        }
+
+        if self.pending > 0 {
+            parts.push((
+                LossSeverity::Info,
+                format!("{} still in progress and not checked", self.pending),
+            ));
+        }
+        parts
+    }
+
+    fn describe_unknown_outcomes(&self) -> Option<String> {
+        let present = self.unknown_present;
+        let are = singular_or_plural(present, "is", "are");
+        Some(match present + self.unknown_absent {
+            0 => return None,
+            1 if present == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
+            1 => "1 write has an unknown outcome: it is there".to_owned(),
+            all => format!("{all} writes have an unknown outcome, {present} of them {are} there"),
+        })
+    }
+
+    /// Describes `count` writes that the primary lacks. They are called lost only if every node was read, and no write
+    /// was in progress meanwhile.
+    fn describe_missing_writes(&self, primary: &NodeName, count: u64) -> (LossSeverity, String) {
+        let writes = format_acked_write_count(count);
+        let are = singular_or_plural(count, "is", "are");
+        if self.count_writes_on_no_node().is_some() {
+            return (LossSeverity::Lost, format!("{writes} {are} lost"));
+        }
+
+        let elsewhere = match joined(&self.unread, " and ").as_str() {
+            "" => ", nor on any other node".to_owned(),
+            unread => format!("; {unread} could not be read and may still hold them"),
+        };
+
+        (
+            LossSeverity::Missing,
+            format!("{writes} {are} not on {primary}{elsewhere}"),
+        )
+    }
+
+    /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.
+    pub fn count_writes_on_no_node(&self) -> Option<u64> {
+        let all_read = self.evaluated && self.unread.is_empty() && self.pending == 0;
+        all_read.then(|| self.lost.saturating_sub(self.stranded))
+    }
+
+    /// Why lost writes break no durability guarantee; None if none is lost, or the verdict isn't `Sound`.
+    pub fn why_not_guaranteed(&self) -> Option<String> {
+        if self.verdict != Verdict::Sound || self.lost == 0 {
+            return None;
+        }
+        if let Some(reason) = self.other_cause.clone().or_else(|| self.unsafe_election_reason()) {
+            return Some(reason);
+        }
+
+        let reason = if self.lost == self.lost_warned {
+            "writes acknowledged with a warning are not guaranteed"
+        } else if self.asynchronous {
+            "asynchronous commits are not guaranteed"
+        } else {
+            "no rule guaranteed the missing writes"
+        };
+        Some(reason.to_owned())
+    }
+
+    /// Whether the durability guarantees held, and the reason. Shown after the losses.
+    pub fn guarantee_status(&self) -> (&'static str, Option<String>) {
+        match &self.verdict {
+            Verdict::Sound => ("No guarantee was broken", self.why_not_guaranteed()),
+            Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
+            Verdict::Broken(why) if self.lost_guaranteed > 0 => {
+                let reasons = why.iter().chain(&self.other_cause);
+                ("A guarantee was broken", Some(joined(reasons, "; ")))
+            }
+            Verdict::Broken(why) => ("The ledger and the servers disagree", Some(why.join("; "))),
+        }
+    }
+
+    /// [`Self::guarantee_status`] as a sentence, without its full stop.
+    pub fn describe_guarantee(&self) -> String {
+        match self.guarantee_status() {
+            (text, None) => text.to_owned(),
+            (text, Some(why)) => format!("{text}: {why}"),
+        }
+    }
+
+    /// The verdict without its full stop: the loss first, if there is one, then whether that was guaranteed.
+    pub fn headline(&self) -> String {
+        if self.lost == 0 {
+            return self.describe_guarantee();
+        }
+        format!("{}. {}", self.describe_losses(), self.describe_guarantee())
+    }
+
+    /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or
+    /// becomes it.
+    pub fn is_healthy(&self) -> bool {
+        let missing =
+            |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
+        self.verdict == Verdict::Sound && !self.loss_phrases().into_iter().any(missing)
+    }
+
+    /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
+    fn unsafe_election_reason(&self) -> Option<String> {
+        let why = self.uncovered.join("; ");
+        (!why.is_empty()).then(|| format!("the rule didn't guarantee the missing writes, because {why}"))
+    }
+
+    /// The sentences that explain the verdict.
+    pub fn findings(&self) -> Vec<String> {
+        if self.verdict == Verdict::Sound {
+            return self.unsafe_election_reason().into_iter().collect();
+        }
+        self.verdict.findings()
+    }
+
+    /// Which acknowledged writes are lost if each of several primaries is kept; None without a split brain.
+    fn describe_split_brain_costs(&self) -> Option<String> {
+        let sides: Vec<(&NodeName, u64)> = self.sides.iter().map(|(name, side)| (name, side.acked_only)).collect();
+        match sides[..] {
+            [] | [_] => None,
+            [(a, of_a), (b, of_b)] => {
+                let writes = format_acked_write_count(of_b);
+                let are = singular_or_plural(of_b, "is", "are");
+                Some(format!(
+                    "two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"
+                ))
+            }
+            _ => {
+                let each = sides
+                    .iter()
+                    .map(|(name, n)| format!("only {name} has {}", format_acked_write_count(*n)));
+                Some(format!(
+                    "{} primaries, and only one can keep its writes: {}",
+                    sides.len(),
+                    joined(each, ", ")
+                ))
+            }
+        }
+    }
+
+    /// Whether the stranded writes are just those that only the other of two primaries has, which
+    /// `describe_split_brain_costs` has reported.
+    fn split_brain_explains_stranded(&self, primary: &NodeName) -> bool {
+        if self.sides.len() != 2 || !self.sides.contains_key(primary) {
+            return false;
+        }
+
+        let other_side = self.sides.iter().find(|(name, _)| *name != primary);
+        other_side.is_some_and(|(name, side)| {
+            side.acked_only == self.stranded && self.held.keys().all(|holder| holder == name)
+        })
+    }
+
+    /// What each node has and lacks of the acknowledged writes.
+    pub fn describe_writes_per_node(&self) -> impl Iterator<Item = (LossSeverity, String)> {
+        self.nodes
+            .iter()
+            .map(|(name, tally)| match (&tally.unreadable, tally.missing) {
+                (Some(_), _) => (LossSeverity::Missing, format!("{name} not read")),
+                (None, 0) => (
+                    LossSeverity::Info,
+                    format!("{name} {} present, 0 missing", tally.present),
+                ),
+                (None, missing) => (
+                    LossSeverity::Missing,
+                    format!("{name} {} present, {missing} missing", tally.present),
+                ),
+            })
+    }
+
+    /// All of [`Self::loss_phrases`], joined by semicolons. After a phrase that contains a full stop, they are
+    /// sentences.
+    pub fn describe_losses(&self) -> String {
+        let mut all = String::new();
+        for (_, text) in self.loss_phrases() {
+            if all.is_empty() {
+                all.push_str(&text);
+            } else if all.contains(". ") {
+                all.push_str(&format!(". {}", capitalize(&text)));
+            } else {
+                all.push_str(&format!("; {text}"));
+            }
+        }
+        all
+    }
+}
+
+fn format_acked_write_count(n: u64) -> String {
+    count_with_noun(n, "acknowledged write")
+}

@@ -1,0 +1,426 @@
+//! Clients that read, and what their reads lack. Each read asks a server for the newest row of one client that writes.
+//! Which of that client's writes were acknowledged before is known, so missing writes are counted, not guessed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::nodes::topology::RegionName;
+use crate::vocabulary::text::quote_input;
+use crate::{NodeName, Stamp};
+
+/// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write
+/// that they lack.
+const AGE_BOUNDS_US: [u64; 12] = [
+    1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000,
+];
+/// Fewer reads say nothing about percentages.
+const MIN_READS: u64 = 20;
+/// What the chart shows, in microseconds.
+const RECENT_US: u64 = 60_000_000;
+/// Reads a second by default.
+const DEFAULT_RATE: u32 = 100;
+const MAX_CLIENTS: u32 = 64;
+
+/// Which servers are read from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum ReadRoute {
+    /// The primary, whichever node it is.
+    Primary,
+    /// Each standby in turn.
+    Standbys,
+    /// The server nearest to the clients.
+    Nearest,
+    /// The standby that is least behind.
+    Freshest,
+    /// Each client stays with one standby.
+    Sticky,
+    /// Each standby in turn, once it has replayed the client's own last write.
+    Token,
+    Node(NodeName),
+}
+
+const ROUTES: [(ReadRoute, &str); 6] = [
+    (ReadRoute::Primary, "primary"),
+    (ReadRoute::Standbys, "standbys"),
+    (ReadRoute::Nearest, "nearest"),
+    (ReadRoute::Freshest, "freshest"),
+    (ReadRoute::Sticky, "sticky"),
+    (ReadRoute::Token, "token"),
+];
+
+impl fmt::Display for ReadRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::Node(name) = self {
+            return name.fmt(f);
+        }
+
+        let found = ROUTES.iter().find(|(route, _)| route == self);
+        f.write_str(found.map_or("", |(_, word)| word))
+    }
+}
+
+impl FromStr for ReadRoute {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match ROUTES.iter().find(|(_, word)| *word == text) {
+            Some((route, _)) => Ok(route.clone()),
+            None => text
+                .parse()
+                .map(Self::Node)
+                .map_err(|_| format!("{} is neither a read route nor a node", quote_input(text))),
+        }
+    }
+}
+
+impl TryFrom<String> for ReadRoute {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<ReadRoute> for String {
+    fn from(route: ReadRoute) -> Self {
+        route.to_string()
+    }
+}
+
+/// What the readers are asked to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReaderPlan {
+    /// Number of clients, 1 to 64.
+    pub clients: u32,
+    /// Reads a second of all clients together; None: as fast as they are answered.
+    pub per_second: Option<u32>,
+    /// Which servers they read from.
+    pub route: ReadRoute,
+    /// Where the clients are; None: where the writers are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "place")]
+    pub region: Option<RegionName>,
+}
+
+impl fmt::Display for ReaderPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = self.per_second.map_or("max".to_owned(), |n| format!("{n}/s"));
+        write!(f, "{} at {rate} from {}", self.clients, self.route)?;
+        if let Some(region) = &self.region {
+            write!(f, " in {region}")?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for ReaderPlan {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let (count, rest) = words.split_first().unwrap_or((&"", &[]));
+        let clients = count.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n));
+        let clients = clients.ok_or_else(|| {
+            format!(
+                "{} is not a number of readers from 1 to {MAX_CLIENTS}",
+                quote_input(count)
+            )
+        })?;
+
+        let mut plan = Self {
+            clients,
+            per_second: Some(DEFAULT_RATE),
+            route: ReadRoute::Standbys,
+            region: None,
+        };
+
+        for pair in rest.chunks(2) {
+            match pair {
+                ["at", "max"] => plan.per_second = None,
+                ["at", rate] => {
+                    let digits = rate.strip_suffix("/s").unwrap_or(rate);
+                    let number = digits.parse().ok().filter(|n| (1..=1_000_000).contains(n));
+                    let not_a_rate = || format!("{} is not a rate from 1/s to 1000000/s, or max", quote_input(rate));
+                    plan.per_second = Some(number.ok_or_else(not_a_rate)?);
+                }
+                ["from", route] => plan.route = route.parse()?,
+                ["in", region] => plan.region = Some(region.parse::<RegionName>().map_err(|why| why.to_string())?),
+                [keyword @ ("at" | "from" | "in")] => return Err(format!("an argument is missing after `{keyword}`")),
+                _ => return Err(format!("expected `at`, `from` or `in`, not {}", quote_input(pair[0]))),
+            }
+        }
+        Ok(plan)
+    }
+}
+
+/// The plan, with the servers to read from now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadTargets {
+    /// Number of the plan. Metrics carry it, so that none counts for another plan.
+    #[serde(rename = "asked")]
+    pub generation: u64,
+    pub clients: u32,
+    /// Reads a second of all clients together; None: as fast as they are answered.
+    pub per_second: Option<u32>,
+    /// The servers to read from, in turn; empty while there is none.
+    pub nodes: Vec<NodeName>,
+    /// Each client stays with its server, as long as it can.
+    pub sticky: bool,
+    /// If set, a read waits until its server has replayed the client's own last write, which was made on this node.
+    pub written_at: Option<NodeName>,
+    /// Where the clients are, if not with the writers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "place")]
+    pub region: Option<RegionName>,
+}
+
+/// What reads of one server lacked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadStats {
+    /// Reads that were answered.
+    pub reads: u64,
+    /// Reads that lacked an acknowledged write that the primary has.
+    pub stale: u64,
+    /// Stale reads that lacked a write of the reading client itself.
+    #[serde(rename = "own")]
+    pub missing_own_write: u64,
+    /// Reads that showed less than the same client had seen before.
+    #[serde(rename = "back")]
+    pub went_back_in_time: u64,
+    /// The most writes that one read lacked.
+    #[serde(rename = "most")]
+    pub max_missing_writes: u64,
+    /// The longest time since a missing write was acknowledged, in microseconds.
+    pub oldest_us: u64,
+    /// Reads that could be evaluated: those that lacked nothing, then by the age of
+    /// the oldest missing write, below each bound of `AGE_BOUNDS_US` or above all.
+    pub by_age: Vec<u64>,
+}
+
+impl ReadStats {
+    /// A read that lacked so many writes, the oldest of them acknowledged so long before.
+    pub fn from_single_read(missing_writes: u64, oldest_missing_age_us: u64) -> Self {
+        let interval = if missing_writes == 0 {
+            0
+        } else {
+            1 + AGE_BOUNDS_US.partition_point(|bound| *bound <= oldest_missing_age_us)
+        };
+        let mut by_age = vec![0; AGE_BOUNDS_US.len() + 2];
+        by_age[interval] = 1;
+
+        Self {
+            reads: 1,
+            stale: u64::from(missing_writes > 0),
+            max_missing_writes: missing_writes,
+            oldest_us: oldest_missing_age_us,
+            by_age,
+            ..Self::default()
+        }
+    }
+
+    /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary
+    /// yet.
+    pub fn from_unevaluated_read() -> Self {
+        Self {
+            reads: 1,
+            ..Self::default()
+        }
+    }
+
+    /// How many reads could be evaluated.
+    pub fn evaluated_read_count(&self) -> u64 {
+        self.by_age.iter().sum()
+    }
+
+    /// Adds later reads.
+    pub fn add(&mut self, later: &Self) {
+        self.reads += later.reads;
+        self.stale += later.stale;
+        self.missing_own_write += later.missing_own_write;
+        self.went_back_in_time += later.went_back_in_time;
+        self.max_missing_writes = self.max_missing_writes.max(later.max_missing_writes);
+        self.oldest_us = self.oldest_us.max(later.oldest_us);
+        self.by_age.resize(self.by_age.len().max(later.by_age.len()), 0);
+        for (sum, reads) in self.by_age.iter_mut().zip(&later.by_age) {
+            *sum += reads;
+        }
+    }
+
+    /// After how many microseconds this percentage of reads showed every acknowledged write, 0 for at
+    /// once. None if there were too few reads, or writes were missing for longer than the last bound.
+    pub fn visibility_delay_us(&self, percent: u64) -> Option<u64> {
+        let evaluated = self.evaluated_read_count();
+        if evaluated < MIN_READS {
+            return None;
+        }
+
+        let mut reads_so_far = 0;
+        let interval = self.by_age.iter().position(|reads| {
+            reads_so_far += reads;
+            reads_so_far * 100 >= evaluated * percent
+        })?;
+        match interval {
+            0 => Some(0),
+            n => AGE_BOUNDS_US.get(n - 1).copied(),
+        }
+    }
+
+    /// Percentage of stale reads; None if none could be evaluated.
+    pub fn stale_percent(&self) -> Option<f64> {
+        let evaluated = self.evaluated_read_count();
+        (evaluated > 0).then(|| self.stale as f64 * 100.0 / evaluated as f64)
+    }
+}
+
+/// What the readers measured since their last report (about every 250 ms).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadPulse {
+    /// The number of the plan that these reads followed.
+    #[serde(rename = "asked")]
+    pub generation: u64,
+    /// Length of the interval in microseconds.
+    pub interval_us: u64,
+    /// What the reads of each server lacked.
+    pub nodes: Vec<(NodeName, ReadStats)>,
+    /// Median latency of the reads in microseconds; None if none was answered.
+    pub p50_us: Option<u64>,
+    /// The 99th percentile of that latency.
+    pub p99_us: Option<u64>,
+    /// The last reason why a client couldn't read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "trouble")]
+    pub last_error: Option<String>,
+}
+
+/// The readers as the model sees them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Readers {
+    /// What they were asked to do; None if there are no readers.
+    pub plan: Option<ReaderPlan>,
+    /// Number of the plan.
+    #[serde(rename = "asked")]
+    pub generation: u64,
+    /// The last targets that were sent to them.
+    #[serde(rename = "orders")]
+    pub targets: ReadTargets,
+    /// What reads have lacked under this plan, by server.
+    pub nodes: BTreeMap<NodeName, ReadStats>,
+    /// Their latest metrics.
+    pub pulse: ReadPulse,
+    /// The last minute: when, reads that could be evaluated, and how many of them were stale.
+    pub recent: VecDeque<(Stamp, u64, u64)>,
+}
+
+impl Readers {
+    /// Sets a plan and drops all metrics of the last one.
+    pub fn set_plan(&mut self, plan: Option<ReaderPlan>) {
+        *self = Self {
+            plan,
+            generation: self.generation + 1,
+            targets: std::mem::take(&mut self.targets),
+            ..Self::default()
+        };
+    }
+
+    pub fn record_read_metrics(&mut self, now: Stamp, mut pulse: ReadPulse) {
+        if self.plan.is_none() || pulse.generation != self.generation {
+            return;
+        }
+
+        if pulse.nodes.is_empty() {
+            // No client could read since the last report, so the last error still applies.
+            pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
+        }
+
+        let mut all = ReadStats::default();
+        for (node, tally) in &pulse.nodes {
+            self.nodes.entry(node.clone()).or_default().add(tally);
+            all.add(tally);
+        }
+
+        self.recent.push_back((now, all.evaluated_read_count(), all.stale));
+        while self
+            .recent
+            .front()
+            .is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US)
+        {
+            self.recent.pop_front();
+        }
+
+        self.pulse = pulse;
+    }
+
+    /// Percentage of stale reads by the latest metrics; None while there are no readers.
+    pub fn current_stale_percent(&self) -> Option<f64> {
+        self.plan.as_ref()?;
+        let (_, reads, stale) = self.recent.back()?;
+        (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
+    }
+
+    /// The sum of all servers.
+    pub fn total_stats(&self) -> ReadStats {
+        let mut total = ReadStats::default();
+        for stats in self.nodes.values() {
+            total.add(stats);
+        }
+        total
+    }
+
+    /// Reads a second, by the latest metrics.
+    pub fn reads_per_second(&self) -> f64 {
+        let reads: u64 = self.pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
+        if self.pulse.interval_us == 0 {
+            0.0
+        } else {
+            reads as f64 * 1e6 / self.pulse.interval_us as f64
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_round_trips() {
+        for text in [
+            "4 at 100/s from standbys",
+            "1 at max from primary",
+            "64 at 5/s from s1",
+            "2 at 100/s from token",
+        ] {
+            assert_eq!(text.parse::<ReaderPlan>().unwrap().to_string(), text);
+        }
+
+        assert_eq!(
+            "4".parse::<ReaderPlan>().unwrap().to_string(),
+            "4 at 100/s from standbys"
+        );
+        for text in ["", "0", "65", "4 at", "4 at 0/s", "4 from S1", "4 standbys", "four"] {
+            assert!(text.parse::<ReaderPlan>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn visibility_delay_percentiles() {
+        let mut tally = ReadStats::default();
+        let mut read = |times: u64, lacks, oldest_us| {
+            for _ in 0..times {
+                tally.add(&ReadStats::from_single_read(lacks, oldest_us));
+            }
+            [50, 99].map(|percent| tally.visibility_delay_us(percent))
+        };
+        assert_eq!(read(19, 0, 0), [None; 2], "too few");
+        assert_eq!(read(41, 0, 0), [Some(0); 2]);
+        assert_eq!(read(40, 2, 7_000), [Some(0), Some(10_000)]);
+        assert_eq!(read(100, 3, 9_000_000), [Some(10_000), None], "for half of them");
+        assert_eq!(
+            (tally.reads, tally.stale, tally.max_missing_writes, tally.oldest_us),
+            (200, 140, 3, 9_000_000)
+        );
+    }
+}

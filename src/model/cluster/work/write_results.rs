@@ -1,0 +1,151 @@
+//! Records the writer's results, and which writes the synchronous rule guarantees.
+
+use crate::cluster::messages::{Effect, WriterPulse};
+use crate::cluster::nodes::sample::Role;
+use crate::cluster::work::history::{ChartPoint, StandbyLag};
+use crate::cluster::work::ledger::{Ack, IdRange};
+use crate::vocabulary::terms::CommitLevel;
+use crate::{Lsn, Model, ModelMut, Node};
+
+/// Adds writes to the ledger, before they are sent.
+pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
+    model.ledger.record_attempts(ranges);
+    for writes in ranges {
+        model.group.writer.log.record(model.shared.now, *writes, None);
+    }
+    Vec::new()
+}
+
+/// Adds answers to the ledger.
+pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
+    model.ledger.record_acks(answers);
+    model.ledger.had_unflushed_commits |= model.writer.plan.level == CommitLevel::Off;
+    for (writes, ack) in answers {
+        model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
+    }
+
+    if !commits_wait_for_sync_rule(model.view()) && !commits_are_promised_by_patroni(model.view()) {
+        model.ledger.resolve_guarantee(false);
+    }
+    Vec::new()
+}
+
+/// Records the writer's metrics, and adds a point to the charts.
+pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
+    let seconds = pulse.interval_us as f64 / 1e6;
+    let commits_per_s = if seconds > 0.0 {
+        pulse.commits as f64 / seconds
+    } else {
+        0.0
+    };
+    let lags = model.view().lags().into_iter().map(StandbyLag::from).collect();
+    model.group.history.push(ChartPoint {
+        at: model.shared.now,
+        commits_per_s,
+        p50_us: pulse.p50_us,
+        p99_us: pulse.p99_us,
+        oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
+        lags,
+        stale: model.group.readers.current_stale_percent(),
+    });
+
+    model.group.writer.record_failure(model.shared.now, &pulse);
+    model.writer.pulse_at = model.shared.now;
+    model.writer.pulse = pulse;
+    Vec::new()
+}
+
+/// Decides, at a sample of the primary, whether the writes acknowledged since its previous sample are guaranteed. They
+/// are only if both samples show the same rule, and nothing was changing it in between.
+pub fn resolve_guarantee(model: &mut ModelMut) {
+    let Some(sample) = model.primary_node().and_then(|n| n.sample.as_ref()) else {
+        return;
+    };
+
+    let rule = sample.settings.synchronous_standby_names.clone();
+    let wal_end = sample.wal;
+    let is_primary = sample.role == Role::Primary;
+    let is_changing = model.view().active_commands().any(|command| command.facts().configures);
+    let is_same_rule = model.sampled_rule.as_ref() == Some(&rule);
+
+    // If it isn't known which standby confirms, nothing is guaranteed.
+    let knows_all_senders = model
+        .primary_node()
+        .is_some_and(|primary| model.view().foreign_senders(primary).is_empty());
+    let is_rule_reliable = is_primary && !is_changing && knows_all_senders;
+    let is_under_rule = is_same_rule && is_rule_reliable && commits_wait_for_sync_rule(model.view());
+    let are_guaranteed = is_under_rule || commits_are_promised_by_patroni(model.view());
+    if is_under_rule && let Some(patroni) = &mut model.patroni {
+        patroni.is_strict_in_force = patroni.keys.config.is_strict && patroni.keys.config.is_synchronous();
+    }
+
+    record_wal_of_acked_writes(model, wal_end, are_guaranteed, is_same_rule);
+    let has_guaranteed_writes = model.ledger.resolve_guarantee(are_guaranteed);
+    if is_primary {
+        let mut rule_coverage = std::mem::take(&mut model.rule_coverage);
+        rule_coverage.record_sample(&rule, wal_end, has_guaranteed_writes, |at| {
+            all_have_flushed(model.view(), at)
+        });
+        model.rule_coverage = rule_coverage;
+    }
+
+    model.sampled_rule = is_rule_reliable.then_some(rule);
+}
+
+/// Records that the writes acknowledged since the primary's last sample are in its WAL before `end`.
+fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bool, is_same_rule: bool) {
+    let guaranteed = if are_guaranteed {
+        model.ledger.undecided_count()
+    } else {
+        0
+    };
+    let standbys = model.nodes.iter().filter(|n| n.is_standby());
+    let replicated = standbys
+        .filter_map(|n| Some(n.sample.as_ref()?.wal))
+        .min()
+        .unwrap_or(end);
+
+    let writes_to_primary = model.writer.plan.target == model.primary;
+    let acked_wal = &mut model.group.ledger.acked_wal;
+    if !writes_to_primary {
+        acked_wal.discard_writes_since_sample();
+    }
+    if !is_same_rule {
+        acked_wal.end_guarantees();
+    }
+
+    acked_wal.record_sample(end, guaranteed, replicated);
+}
+
+/// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it guarantees
+/// nothing for writes that an old primary acknowledges, right after another was promoted or because `target` keeps the
+/// writer there.
+fn commits_wait_for_sync_rule(model: Model) -> bool {
+    let writer = &model.writer;
+    let writes_to_primary = writer.arrived == model.primary && writer.plan.target == model.primary;
+    let has_rule = model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty());
+    writer.plan.level.waits_for_standbys() && writes_to_primary && has_rule
+}
+
+/// Whether `synchronous_mode_strict` promises the writer's commits, whatever the rule and the server are.
+fn commits_are_promised_by_patroni(model: Model) -> bool {
+    model.has_strict_patroni() && model.writer.plan.level.waits_for_standbys()
+}
+
+/// Whether every other member of the cluster has flushed the primary's WAL up to `at`, as the primary reports it.
+fn all_have_flushed(model: Model, at: Lsn) -> bool {
+    let Some(primary) = model.primary_node() else {
+        return false;
+    };
+
+    let has_flushed = |node: &Node| {
+        model
+            .sender_of(primary, node)
+            .row()
+            .is_some_and(|row| row.flush >= Some(at))
+    };
+    model
+        .members()
+        .filter(|node| node.name != primary.name)
+        .all(has_flushed)
+}

@@ -1,0 +1,137 @@
+//! Which groups a command is for.
+
+use crate::cluster::command::{Command, CommandFacts, CommandOrigin, CommandScope};
+use crate::cluster::messages::Effect;
+use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::state::lab::route_effects;
+use crate::commands::requests::{self, Accepted};
+use crate::{Group, Lab, ModelMut, NodeName};
+
+/// The groups that a command is for, and the command without the group's name. The error says what is missing.
+fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
+    let (group, command) = command.split_group();
+    if let Some(name) = group {
+        let number = lab
+            .group_index_by_name(name)
+            .ok_or_else(|| unknown_group_message(lab, name))?;
+        return Ok((vec![number], command));
+    }
+
+    let facts = command.facts();
+    let groups = match facts.scope {
+        CommandScope::Lab => vec![0],
+        CommandScope::EachGroup => (0..lab.group_count()).collect(),
+        CommandScope::Group if lab.group_count() == 1 => vec![0],
+        CommandScope::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| group_required_message(lab, command))?],
+    };
+    Ok((groups, command))
+}
+
+/// The group that has all nodes that a command names; None if it names none.
+fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, String> {
+    let mut found: Option<(usize, &NodeName)> = None;
+    for name in &facts.names {
+        let group = lab
+            .group_index_of_node(name)
+            .ok_or_else(|| unknown_node_message(lab, name))?;
+        match found {
+            Some((other, first)) if other != group => {
+                let subscriptions = &lab.shared.subscription_status;
+                if facts.crosses_groups && subscriptions.iter().any(|status| status.uses_link_between(first, name)) {
+                    continue;
+                }
+                return Err(format!(
+                    "{first} and {name} are in different groups, and nothing links them"
+                ));
+            }
+            _ => found = Some((group, name)),
+        }
+    }
+
+    Ok(found.map(|(group, _)| group))
+}
+
+fn unknown_node_message(lab: &Lab, name: &NodeName) -> String {
+    let names: Vec<&str> = lab
+        .groups
+        .iter()
+        .flat_map(Group::node_names)
+        .map(NodeName::as_str)
+        .collect();
+    format!("there is no node {name}; the nodes are {}", names.join(", "))
+}
+
+fn unknown_group_message(lab: &Lab, name: &GroupName) -> String {
+    let names: Vec<&str> = lab.shared.group_names.iter().map(GroupName::as_str).collect();
+    if names.is_empty() {
+        return format!("this lab has one group, and it has no name: leave `{name}` out");
+    }
+    format!("there is no group {name}; the groups are {}", names.join(", "))
+}
+
+fn group_required_message(lab: &Lab, command: &Command) -> String {
+    let word = command.group_preposition().unwrap_or("in");
+    let choices: Vec<String> = lab
+        .shared
+        .group_names
+        .iter()
+        .map(|name| format!("`{command} {word} {name}`"))
+        .collect();
+    format!("in which group? {}", choices.join(" or "))
+}
+
+/// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
+pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
+    if let Some(parts) = command
+        .expand_region_to_nodes(&lab.shared.regions)
+        .filter(|parts| !parts.is_empty())
+    {
+        return combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
+    }
+    start_in_groups(lab, &command, |model, command| {
+        requests::start_or_defer_command(model, command, origin)
+    })
+}
+
+/// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
+pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
+    let accepted = start_in_groups(lab, command, |model, command| {
+        requests::start_admitted_command(model, None, command, CommandOrigin::Script)
+    });
+    accepted.map(|(_, effects)| effects).unwrap_or_default()
+}
+
+fn start_in_groups(
+    lab: &mut Lab,
+    command: &Command,
+    start: impl Fn(&mut ModelMut, Command) -> Result<Accepted, String>,
+) -> Result<Accepted, String> {
+    let (groups, command) = target_groups(lab, command)?;
+    combine_results(groups.into_iter().map(|group| {
+        let (ids, effects) = start(&mut lab.nth_mut(group), command.clone())?;
+        Ok((ids, route_effects(group, effects)))
+    }))
+}
+
+/// Combines the results of several groups. It is an error, the last one, only if all refused.
+fn combine_results(all: impl Iterator<Item = Result<Accepted, String>>) -> Result<Accepted, String> {
+    let mut all_ids = Vec::new();
+    let mut all_effects = Vec::new();
+    let mut any_started = false;
+    let mut last_refusal = None;
+    for result in all {
+        match result {
+            Ok((ids, effects)) => {
+                any_started = true;
+                all_ids.extend(ids);
+                all_effects.extend(effects);
+            }
+            Err(why) => last_refusal = Some(why),
+        }
+    }
+
+    match last_refusal {
+        Some(why) if !any_started => Err(why),
+        _ => Ok((all_ids, all_effects)),
+    }
+}

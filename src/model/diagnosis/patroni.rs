@@ -1,0 +1,241 @@
+//! What is wrong with a node's Patroni, and why.
+
+use crate::cluster::command::patroni::repair_command;
+use crate::cluster::command::{Command, PatroniCommand, ShellLine};
+use crate::cluster::patroni::{ExitReason, Member, Patroni, SCOPE, Service};
+use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::problems::{Cause, Problem, ProblemState};
+use crate::{Model, Node, NodeName};
+
+/// An election takes less than this.
+const ELECTION_MS: u64 = 1_500;
+
+/// A Patroni opens its API within this time, also on a busy machine.
+const API_SILENCE_MS: u64 = 5_000;
+
+const SHOW_LOG: &str = "tail -n 20 ~/patroni.log";
+
+/// A part of each error with which Patroni exits because of its file, and what is wrong with that.
+const CONFIG_ERRORS: [(&str, &str); 4] = [
+    ("yaml.", "is no valid YAML, most often by a wrong indent or a tab"),
+    ("Can not find suitable configuration", "has no section etcd3"),
+    ("there is already a node named", "has the name of another member"),
+    ("Etcd3 authentication failed", "has a wrong user or password for etcd"),
+];
+
+impl<'a> Model<'a> {
+    /// A problem of a node's Patroni that also explains the state of its server, and so is the node's only one.
+    pub(crate) fn overriding_patroni_problem(self, node: &Node) -> Option<(ProblemState, Cause<'a>)> {
+        let member = self.patroni.as_ref()?.member(&node.name)?;
+        if member.exit_reason.is_some() && node.is_down() {
+            return Some((ProblemState::Down, Cause::Patroni));
+        }
+        member.other_scope().map(|_| (ProblemState::OtherScope, Cause::Patroni))
+    }
+
+    /// What is wrong with a node's Patroni. A node that is down or frozen as a whole has no such problem.
+    pub(crate) fn patroni_problem(self, node: &Node) -> Option<(ProblemState, Cause<'a>)> {
+        let patroni = self.group.patroni.as_ref()?;
+        let member = patroni.member(&node.name)?;
+        let vacant_since = patroni
+            .leadership
+            .pending
+            .as_ref()
+            .and_then(|handover| handover.detected);
+        let is_vacant = patroni.current_keys().is_some_and(|keys| keys.lease.is_none())
+            && vacant_since.is_some_and(|since| self.shared.now.ms_since(since) >= ELECTION_MS);
+
+        // The API queries the server.
+        let silent_ms = self.shared.now.ms_since(member.changed_at.max(node.state_since));
+        let is_silent = member.status.is_none() && node.is_responding() && silent_ms >= API_SILENCE_MS;
+
+        let state = if self.is_stopped_with_node(member) {
+            return None;
+        } else if !member.is_running() {
+            ProblemState::NoPatroni
+        } else if !patroni.has_quorum() || self.has_blocked_link(&node.name, &patroni.etcd_name) {
+            return Some((ProblemState::NoEtcd, Cause::EtcdFault));
+        } else if is_vacant && member.status.is_some() {
+            ProblemState::NoLeader
+        } else if member.misses_etcd() {
+            ProblemState::NoEtcd
+        } else if is_silent {
+            ProblemState::NoApi
+        } else {
+            return None;
+        };
+        Some((state, Cause::Patroni))
+    }
+
+    /// Explains a problem of a node's Patroni.
+    pub(crate) fn explain_patroni_problem(self, problem: &Problem) -> Diagnosis {
+        let name = &problem.node.name;
+        let Some(patroni) = &self.patroni else {
+            return Diagnosis::default();
+        };
+
+        let member = patroni.member(name);
+        if let Some(reason) = member.and_then(|member| member.exit_reason.as_ref()) {
+            explain_exit(name, reason)
+        } else if let Some(scope) = member.and_then(Member::other_scope) {
+            explain_other_scope(name, scope)
+        } else if problem.state == ProblemState::NoApi {
+            let text = "Its process exists, and its REST API is silent: Patroni may hang, or listen at another address. \
+                        A load balancer sends it no clients, and a switchover to it is refused.";
+            inspecting(
+                name,
+                "tail -n 5 ~/patroni.log; grep -A 2 ^restapi: ~/patroni.yml",
+                explained("unknown", text),
+            )
+        } else if problem.state == ProblemState::NoLeader {
+            self.explain_vacancy(patroni, name)
+        } else if problem.state == ProblemState::NoEtcd {
+            self.explain_etcd(patroni, name)
+        } else {
+            let text = format!(
+                "Nothing renews a leader key of {name}, demotes it or repoints it. PostgreSQL continues as it is."
+            );
+            let service = Service::Patroni(name.clone());
+            Diagnosis {
+                lab_command: repair_command(patroni, &service).map(|command| command.to_string()),
+                ..explained("patroni-stopped", text)
+            }
+        }
+    }
+
+    fn explain_etcd(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
+        let (cause, why) = if !patroni.has_quorum() {
+            let running = patroni.running_etcd_members();
+            let text = format!("etcd has no quorum: {running} of {} members run.", patroni.etcd.len());
+            ("etcd-no-quorum", text)
+        } else if self
+            .shared
+            .links
+            .has_fault(&name.clone().into(), &patroni.etcd_name.clone().into())
+        {
+            ("link-fault", format!("The link between {name} and etcd has a fault."))
+        } else {
+            let text = "etcd has a quorum, and the lab knows of no fault on the link. Compare the addresses.";
+            let addresses = "grep hosts: ~/patroni.yml; echo $ETCDCTL_ENDPOINTS";
+            return inspecting(name, addresses, explained("unknown", text));
+        };
+
+        let consequence = if patroni.keys.config.has_failsafe_mode {
+            "With failsafe_mode a leader stays the primary as long as all other members answer it."
+        } else {
+            "A leader that can't renew its key demotes itself, because another node may take it."
+        };
+        explained(cause, format!("{why} {consequence}")).fixed_by(self, Command::HEAL)
+    }
+
+    /// Why a node doesn't take the leader key.
+    fn explain_vacancy(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
+        let keys = &patroni.keys;
+        if keys.config.is_paused {
+            let text = "The cluster is paused, so Patroni promotes no standby.";
+            return explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume);
+        }
+
+        let has_logged = |part| patroni.member(name).is_some_and(|member| member.has_logged(part));
+        if has_logged("Watchdog device is not usable") {
+            let text =
+                format!("{name} requires a watchdog and can't use it. Correct its patroni.yml, and restart Patroni.");
+            return explained("patroni-watchdog", text);
+        }
+
+        let (cause, why) = if has_logged("not allowed to promote") {
+            ("patroni-nofailover", "has the tag nofailover in its patroni.yml")
+        } else if has_logged("exceeds maximum replication lag") {
+            (
+                "patroni-lag",
+                "is more than maximum_lag_on_failover behind the leader's last known position",
+            )
+        } else if keys.config.is_synchronous() && !keys.sync_standbys.contains(name) {
+            (
+                "patroni-not-synchronous",
+                "was no synchronous standby, so it may lack acknowledged writes",
+            )
+        } else {
+            return explained("unknown", format!("{name} doesn't take the leader key."));
+        };
+
+        let text =
+            format!("{name} {why}. Bring the old leader back if you can: a manual failover loses what only that has.");
+        let can_be_forced = cause != "patroni-nofailover";
+        let (fix, inspect) = if can_be_forced {
+            let failover = format!("patronictl failover --candidate {name} --force");
+            (vec![ShellLine::new(name, failover)], Vec::new())
+        } else {
+            (Vec::new(), vec![ShellLine::new(name, "patronictl list")])
+        };
+        Diagnosis {
+            fix,
+            inspect,
+            ..explained(cause, text)
+        }
+    }
+}
+
+/// Explains why a Patroni has ended on its own, and how to start it again.
+fn explain_exit(name: &NodeName, reason: &ExitReason) -> Diagnosis {
+    let diagnosis = match reason {
+        ExitReason::Watchdog { timeout_s } => explained(
+            "patroni-watchdog-fired",
+            format!("Its watchdog got no keepalive from Patroni for {timeout_s} s, and has killed the whole node."),
+        ),
+        ExitReason::Error(lines) => Diagnosis {
+            evidence: lines.iter().map(|line| format!("Patroni: {line}")).collect(),
+            ..explain_error(name, &lines.concat())
+        },
+    };
+    Diagnosis {
+        lab_command: Some(format!("start {name}")),
+        ..diagnosis
+    }
+}
+
+fn explain_error(name: &NodeName, error: &str) -> Diagnosis {
+    if error.contains("system ID mismatch") {
+        return explain_other_cluster(name);
+    }
+
+    match CONFIG_ERRORS.iter().find(|(part, _)| error.contains(part)) {
+        Some((_, why)) => {
+            let text = format!("Patroni has exited, because ~/patroni.yml {why}. Correct it, and start Patroni.");
+            inspecting(name, "cat -n ~/patroni.yml", explained("patroni-config", text))
+        }
+        None => inspecting(
+            name,
+            SHOW_LOG,
+            explained("patroni-failed", "Patroni has exited with this error."),
+        ),
+    }
+}
+
+fn inspecting(name: &NodeName, script: &str, diagnosis: Diagnosis) -> Diagnosis {
+    Diagnosis {
+        inspect: vec![ShellLine::new(name, script)],
+        ..diagnosis
+    }
+}
+
+fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
+    let text = format!(
+        "Its scope is {scope}, and not {SCOPE}. So it has a leader key of its own, and doesn't see the others. Correct \
+         ~/patroni.yml, then `stop {name}` and `start {name}`."
+    );
+    inspecting(
+        name,
+        "grep -n scope: ~/patroni.yml",
+        explained("patroni-other-scope", text),
+    )
+}
+
+fn explain_other_cluster(name: &NodeName) -> Diagnosis {
+    let text = "Its data directory comes from another initdb, so Patroni has exited. With an empty one, Patroni copies the \
+                leader when it starts.";
+    Diagnosis {
+        fix: vec![ShellLine::new(name, "mv $PGDATA $(mktemp -d ~/old.XXXXXX)")],
+        ..explained("patroni-other-cluster", text)
+    }
+}

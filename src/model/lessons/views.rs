@@ -1,0 +1,157 @@
+//! The lab as a lesson shows it: the values of its conditions, and what it hides.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::nodes::sql_result::SqlResult;
+use crate::lessons::condition::{Condition, Metric, QuantityValue};
+use crate::lessons::script::{Script, Step, StepProgress};
+use crate::vocabulary::journal::JournalEntry;
+use crate::{Lab, Model, Shared};
+
+impl Lab {
+    /// The number of the group that a condition names, or of the group of its node; else the first.
+    pub(crate) fn group_of(&self, condition: &Condition) -> Option<usize> {
+        match condition.group() {
+            Some(name) => self.group_index_by_name(name),
+            None => Some(
+                condition
+                    .node()
+                    .and_then(|node| self.group_index_of_node(node))
+                    .unwrap_or(0),
+            ),
+        }
+    }
+
+    /// Whether a condition holds in its group, and its value.
+    pub(crate) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
+        match self.group_of(condition) {
+            Some(number) => condition.holds_with_value(self.group_at(number)),
+            None => (false, QuantityValue::Unknown),
+        }
+    }
+
+    /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
+    pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
+        let script = self.shared.script.as_ref();
+        let shown = script
+            .and_then(Script::displayed_text_step)
+            .map_or(&[][..], |step| &step.show);
+        let watched = script
+            .and_then(Script::current_step)
+            .map_or(&[][..], Step::conditions)
+            .iter()
+            .map(Condition::metric);
+
+        let value_of = |metric: &Metric| {
+            let group_model = self
+                .iter()
+                .find(|group| metric.belongs_to_group(*group))
+                .unwrap_or(self.first_group());
+            (metric.to_string(), metric.describe_current(group_model))
+        };
+        shown.iter().chain(watched).map(value_of).collect()
+    }
+
+    /// The lab as a learner would see it at this text of the lesson, even if the text was skipped.
+    #[must_use]
+    pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
+        let mut lab = self.clone();
+        let Shared {
+            now,
+            script: Some(script),
+            ops,
+            journal,
+            ..
+        } = &mut lab.shared
+        else {
+            return lab;
+        };
+
+        let asks = script.question_at_step(step).is_some();
+        // If the text was skipped, the next actions have already started. They could reveal the answer.
+        let was_passed = script.at > step;
+        script.at = step;
+        script.reread = None;
+        script.interactive = true;
+        script.hints = 0;
+        if let Some(result) = script.results.get(step) {
+            journal.truncate(result.after);
+        }
+
+        script.results.truncate(step);
+        script.progress = if asks {
+            StepProgress::Asking(*now)
+        } else {
+            StepProgress::Reading(*now)
+        };
+        ops.retain(|_, op| !was_passed || op.since < *now);
+        lab
+    }
+
+    /// A redacted copy, without the journal entries, running commands and results of SQL and steps whose text
+    /// `is_secret`.
+    #[must_use]
+    pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
+        let mut lab = self.clone();
+        lab.shared
+            .watch
+            .take_if(|watch| watch.texts().any(|text| is_secret(text)));
+        let Shared {
+            journal,
+            ops,
+            sql_results,
+            sql,
+            script,
+            ..
+        } = &mut lab.shared;
+
+        let shows_secret = |result: &SqlResult| {
+            let error = result.error.iter().map(|(_, text)| text);
+            result
+                .rows
+                .iter()
+                .flatten()
+                .flatten()
+                .chain(error)
+                .any(|text| is_secret(text))
+        };
+
+        journal.redact(&is_secret);
+        ops.retain(|_, op| {
+            op.command
+                .as_ref()
+                .is_none_or(|command| !is_secret(&command.to_string()))
+        });
+        sql_results.retain(|_, result| !shows_secret(result));
+        sql.take_if(|(_, result)| shows_secret(result));
+
+        if let Some(script) = script {
+            script.transcript.clear();
+            script.last_error.take_if(|text| is_secret(text));
+            script.goal.feedback.take_if(|text| is_secret(text));
+            for result in &mut script.results {
+                for text in [&mut result.detail, &mut result.wording] {
+                    if is_secret(text) {
+                        text.clear();
+                    }
+                }
+            }
+        }
+        lab
+    }
+}
+
+impl<'a> Model<'a> {
+    /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
+    pub fn visible_journal_entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
+        let Some(script) = &self.shared.script else {
+            return self.shared.journal.nearest_kept_entry(n);
+        };
+        let hidden = script.hidden_journal_entries();
+        let (n, _) = self.shared.journal.nearest_kept_entry(n)?;
+        self.shared
+            .journal
+            .nearest_kept_entry(hidden.nearest_visible_entry(n))
+            .filter(|(n, _)| !hidden.contains(*n))
+    }
+}

@@ -1,0 +1,226 @@
+//! The only place where the model changes: it passes each message to the module that handles it.
+
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::failover::{client_failover, downtime, poll_standbys, promotion};
+use crate::cluster::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
+use crate::cluster::nodes::sample::{NodeObservation, Observation};
+use crate::cluster::nodes::{disk, watch};
+use crate::cluster::primaries::subscription_status;
+use crate::cluster::state::initial_state;
+use crate::cluster::work::{client_limit, comparison, read_routing, write_results};
+use crate::cluster::{fault_log, wording};
+use crate::commands::routing::request_command;
+use crate::commands::{admit, member, requests, trace};
+use crate::diagnosis::incident;
+use crate::lessons::playing;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::{Lab, ModelMut, Stamp};
+
+mod observations;
+mod outcomes;
+mod routing;
+
+/// Applies what happened at `at`, and returns the work that follows.
+pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
+    lab.shared.now = lab.shared.now.max(at);
+    let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
+
+    // Changes by these frequent messages are added to the timeline at the next tick, not at once.
+    let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
+    let is_frequent = writes || is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_));
+    let is_tick = matches!(msg, Msg::Tick);
+
+    let mut effects = match msg {
+        Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
+        Msg::Command(command, origin) => on_command(lab, command, origin),
+        Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
+        Msg::Play(key) => playing::handle_playback_key(lab, key),
+        Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
+        Msg::ShellOpened => playing::on_shell_opened(lab),
+        Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
+        Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
+        Msg::Done(
+            id,
+            OpOutcome {
+                result: Ok(up @ OpOutput::BroughtUp { .. }),
+                steps,
+            },
+        ) => {
+            let outcome = OpOutcome {
+                result: Ok(up.clone()),
+                steps,
+            };
+            let mut effects = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
+            for group in 1..lab.group_count() {
+                effects.extend(lab.with_group(group, |model| model.reset_state(&up)));
+            }
+            effects
+        }
+        msg @ (Msg::Observed(_)
+        | Msg::Tried(_)
+        | Msg::Wrote(_)
+        | Msg::Pulse(_)
+        | Msg::Reads(_)
+        | Msg::Phase(..)
+        | Msg::Reached(..)
+        | Msg::Probed(..)
+        | Msg::FirstAck(_)
+        | Msg::SessionEnded(..)
+        | Msg::OtherSlots(..)
+        | Msg::Graded(..)
+        | Msg::Shop(_)
+        | Msg::Done(..)
+        | Msg::Of(..)
+        | Msg::Tick
+        | Msg::Stalled(_)) => {
+            let groups = routing::affected_groups(lab, &msg);
+            // The last group takes the message itself, so a lab of one group copies nothing.
+            let copies = std::iter::repeat_n(msg, groups.len());
+            let by_group = groups.into_iter().zip(copies);
+            by_group
+                .flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg)))
+                .collect()
+        }
+    };
+
+    if !writes {
+        lab.share_node_faults();
+        subscription_status::refresh_subscriptions(lab);
+        effects.extend(lab.for_each_group(|model| {
+            let command = subscription_status::repoint_subscriptions(model);
+            command.map_or_else(Vec::new, |command| requests::run_lab_issued_command(model, command))
+        }));
+        effects.extend(client_failover::update_client_destinations(lab));
+        effects.extend(client_limit::limit_clients(lab));
+        effects.extend(lab.for_each_group(read_routing::route_reads));
+    }
+
+    if is_tick {
+        lab.share_problem_badges();
+    }
+
+    lab.close_dead_sessions();
+    effects.extend(lab.for_each_group(requests::resume_deferred));
+    if !is_frequent {
+        for group in 0..lab.group_count() {
+            incident::record_changes(&mut lab.nth_mut(group));
+        }
+    }
+
+    effects.extend(playing::advance_lesson(lab));
+    lab.for_each_group(|model| {
+        fault_log::record_faults(model);
+        downtime::update_downtime(model);
+        Vec::new()
+    });
+    client_failover::adapt_writer_plans(lab, &mut effects);
+    disk::pause_writer_if_disk_low(lab, &mut effects);
+    effects
+}
+
+/// Starts a command, or logs why it is refused.
+fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Effect> {
+    let is_from_exam = lab.shared.is_from_exam(origin);
+    let undo = command.inverse(lab.first_group());
+    let is_from_learner = origin != CommandOrigin::Lab && !is_from_exam;
+    let allowed = if is_from_learner {
+        admit::check_task_allows(&lab.shared, &command)
+    } else {
+        Ok(())
+    };
+
+    let (answer, mut effects) = match allowed.and_then(|()| request_command(lab, command.clone(), origin)) {
+        Ok((ops, effects)) => {
+            if !is_from_exam {
+                playing::on_user_command(lab, &command, &ops, undo);
+            }
+            (Ok(ops), effects)
+        }
+        Err(why) => {
+            lab.log(origin.into(), Tone::Bad, format!("{command}: {why}"));
+            (Err(why), Vec::new())
+        }
+    };
+
+    let now = lab.shared.now;
+    if is_from_learner && let Some(script) = lab.shared.lesson_mut() {
+        script.record_command(now, &command, answer.is_err());
+    }
+    if let CommandOrigin::External(number) = origin {
+        effects.push(Effect::Answer(number, answer));
+    }
+    effects
+}
+
+fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
+    match msg {
+        Msg::Observed(observation) => observations::on_observation(model, observation),
+        Msg::Tried(ranges) => write_results::on_attempts(model, &ranges),
+        Msg::Wrote(answers) => {
+            let target = model.group.writer.plan.target.as_ref();
+            model.group.incidents.record_answers(model.shared.now, &answers, target);
+            write_results::on_acks(model, &answers)
+        }
+        Msg::Pulse(pulse) => write_results::record_writer_metrics(model, pulse),
+        Msg::Reads(pulse) => {
+            let now = model.shared.now;
+            model.readers.record_read_metrics(now, pulse);
+            Vec::new()
+        }
+        Msg::Phase(node, text) => observations::record_operation_phase(model, node.as_ref(), text),
+        Msg::Reached(id, Milestone::Counted(only)) => {
+            member::report_stranded_rows(model, id, &only);
+            Vec::new()
+        }
+        Msg::Reached(_, Milestone::Compared(table)) => {
+            comparison::replace_table(&mut model.shared.comparisons, table);
+            Vec::new()
+        }
+        Msg::Reached(id, Milestone::UnloggedTables(node, tables)) => {
+            promotion::record_unlogged_tables(model, id, &node, tables);
+            Vec::new()
+        }
+        Msg::Reached(_, Milestone::Traced(traced)) => {
+            trace::record_trace(model, *traced);
+            Vec::new()
+        }
+        Msg::Reached(id, reached) => promotion::on_handover_milestone(model, id, reached),
+        Msg::Probed(node, probe) => poll_standbys::on_probe(model, &node, &probe),
+        Msg::FirstAck(node) => {
+            promotion::record_first_acked_write(model, &node);
+            model.writer.arrived = Some(node);
+            Vec::new()
+        }
+        Msg::SessionEnded(name, why) => outcomes::report_lost_session(model, &name, &why),
+        Msg::OtherSlots(node, slots) => {
+            let (tone, text) = wording::describe_foreign_slots(&node, &slots);
+            model.log(Actor::Lab, tone, text);
+            Vec::new()
+        }
+        Msg::Done(id, outcome) => outcomes::complete_operation(model, id, outcome),
+        Msg::Graded(trial, grade, why) => {
+            model.shared.exam = Some((trial, grade, why.clone()));
+            model.shared.announce(
+                Actor::Lab,
+                grade.tone(),
+                format!("exam {trial} {}: {why}", grade.word()),
+                Vec::new(),
+            );
+            Vec::new()
+        }
+        Msg::Shop(activity) => {
+            // Without a trial the report is late: a reset has ended it.
+            model.shared.shop = model.shared.exam.is_some().then_some(activity);
+            Vec::new()
+        }
+        Msg::Tick => observations::run_periodic_checks(model),
+        Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
+        Msg::Open(_)
+        | Msg::Watched(..)
+        | Msg::Command(..)
+        | Msg::Play(_)
+        | Msg::Queried(..)
+        | Msg::ShellOpened
+        | Msg::Of(..) => Vec::new(),
+    }
+}

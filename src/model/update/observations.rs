@@ -1,0 +1,560 @@
+//! Observations of servers and the passing of time: what changes the model without a command.
+
+use crate::cluster::archive::reports as archive_reports;
+use crate::cluster::failover::{late_standbys, poll_standbys};
+use crate::cluster::messages::{Effect, FollowUp};
+use crate::cluster::nodes::node::SampledPosition;
+use crate::cluster::nodes::sample::{
+    LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow,
+};
+use crate::cluster::nodes::standby_settings::Shortfall;
+use crate::cluster::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
+use crate::cluster::patroni::observations as patroni;
+use crate::cluster::replication::status::LinkStatus;
+use crate::cluster::restore::{self, copies};
+use crate::cluster::work::write_results;
+use crate::cluster::{fault_log, wording};
+use crate::commands::requests;
+use crate::diagnosis::reports as causes;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::terms::{Stream, WalStatus};
+use crate::vocabulary::text::{count_with_noun, singular_or_plural};
+use crate::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp};
+
+const LOG_LINES: usize = 500;
+
+const SAMPLE_INTERVAL_MS: u64 = 250;
+
+const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
+
+/// Applies an observation of a node or of shared infrastructure.
+pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
+    match observation {
+        // `update` passes it to `disk::record_free_space`, for the whole lab.
+        Observation::Disk(_) => {}
+        Observation::Store(listing) => {
+            model.archive.store = *listing;
+            return check_store(model);
+        }
+        Observation::Patroni(observed) => return patroni::on_observation(model, *observed),
+        Observation::Engine(why) => record_engine_status(model, why),
+        Observation::Relays(why) => record_relay_status(model, why),
+        Observation::Traffic(traffic) => {
+            model.shared.has_external_clients |= traffic.iter().any(|passed| passed.external);
+            model.shared.traffic = traffic;
+        }
+        Observation::Node(name, NodeObservation::Sample(sample)) => return on_sample(model, &name, *sample),
+        Observation::Node(name, NodeObservation::Unreachable(why)) => on_unreachable(model, &name, why),
+        Observation::Node(name, NodeObservation::State(state)) => lifecycle::on_state_change(model, &name, state),
+        Observation::Node(name, NodeObservation::OutOfMemory(limit)) => {
+            let text = format!(
+                "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. A lower `work_mem` or fewer clients need less"
+            );
+            model.log(Actor::Lab, Tone::Bad, text);
+        }
+        Observation::Node(name, NodeObservation::PortChanged { from, to }) => {
+            let text = format!("another program has port {from} of this machine: {name} listens on {to} from now on");
+            model.log(Actor::Lab, Tone::Warn, text);
+        }
+        Observation::Node(_, NodeObservation::HostUnreachable(Some(why))) => model.log(Actor::Lab, Tone::Warn, why),
+        Observation::Node(name, NodeObservation::HostUnreachable(None)) => {
+            model.log(
+                Actor::Lab,
+                Tone::Good,
+                format!("connections of {name} reach this host again"),
+            );
+        }
+        Observation::Node(name, NodeObservation::Subscriptions(found)) => {
+            if let Some(node) = model.group.node_mut(&name) {
+                node.subscribed = Some((model.shared.now, found));
+            }
+        }
+        Observation::Node(name, NodeObservation::Locked(locked)) => report_lock_wait(model, &name, locked),
+        Observation::Node(name, NodeObservation::Log(lines)) => {
+            report_standby_past_fork(model, &name, &lines);
+            report_crash(model, &name, &lines);
+            report_setting_below_primary(model, &name, &lines);
+            recovery::follow_log(model, &name, &lines);
+            archive_reports::follow_log(model, &name, &lines);
+            disk::report_full_disk(model, &name, &lines);
+
+            let at = model.shared.now;
+            if let Some(node) = model.node_mut(&name) {
+                node.errors.follow_log(at, &lines);
+                node.logs.extend(lines.into_iter().map(|line| LogEntry { at, line }));
+                let over = node.logs.len().saturating_sub(LOG_LINES);
+                node.logs.drain(..over);
+            }
+
+            lifecycle::report_exits(model);
+        }
+    }
+    Vec::new()
+}
+
+/// Starts the command that a subject wants, and returns all effects.
+fn run(model: &mut ModelMut, FollowUp { mut effects, command }: FollowUp) -> Vec<Effect> {
+    if let Some(command) = command {
+        effects.extend(requests::run_lab_issued_command(model, command));
+    }
+    effects
+}
+
+fn check_store(model: &mut ModelMut) -> Vec<Effect> {
+    let follow_up = archive_reports::check_store(model);
+    run(model, follow_up)
+}
+
+/// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/facts.md`, "Electing safely").
+fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+    let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
+    let Some(node) = model.node(name) else { return };
+
+    // A standby that was repointed by hand may log that before a sample shows its new upstream. It logs it again.
+    let has_old_upstream = node.setup().is_some() && model.upstream_of(node).is_some_and(Node::is_down);
+    if node.reported.forked || has_old_upstream || !lines.iter().any(forked) {
+        return;
+    }
+
+    let Some(node) = model.node_mut(name) else { return };
+    node.reported.forked = true;
+    let text = wording::describe_standby_past_fork(model.view(), name);
+    model.log(Actor::Lab, Tone::Bad, text);
+}
+
+/// Reports a server process that was killed by a signal. That ends all sessions, and only the log says so. The startup
+/// process doesn't count: its death ends the whole server, which is reported as an exit.
+fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+    let crash = |l: &LogLine| l.text.contains(") was terminated by signal ") && !l.text.starts_with("startup process");
+    if !lines.iter().any(crash) {
+        return;
+    }
+
+    let text = format!(
+        "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are warned to \
+         expect a rollback, but what was flushed is committed"
+    );
+    model.log(Actor::Lab, Tone::Bad, text);
+    fault_log::record_crash(model, name);
+}
+
+/// Reports that PostgreSQL has found a setting lower than the primary's. It then pauses replay or shuts down; the
+/// severity of the preceding log line shows which.
+fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+    let Some(node) = model.node(name) else { return };
+    let mut previous_severity = node.logs.back().map(|l| l.line.severity.clone());
+    let mut logged_shortfalls = Vec::new();
+    for line in lines {
+        if let Some(low) = Shortfall::from_log(&line.text) {
+            logged_shortfalls.push((low, previous_severity.as_deref() == Some("FATAL")));
+        }
+        previous_severity = Some(line.severity.clone());
+    }
+
+    for (mut low, shuts_down) in logged_shortfalls {
+        let Some(node) = model.node(name) else { return };
+        let known = node.shortfall.clone().filter(|old| old.is_same(&low));
+        low.source = match &known {
+            Some(old) => old.source.clone(),
+            None => model.source_of_value(node, &low),
+        };
+        let why = low.to_string();
+        if let Some(node) = model.node_mut(name) {
+            node.shortfall = Some(low);
+        }
+        if known.is_some() && !shuts_down {
+            continue;
+        }
+
+        let text = if shuts_down {
+            format!(
+                "{name} shuts down, because it can't replay: {why}. `raise {name}` raises the setting and starts {name}"
+            )
+        } else {
+            format!(
+                "{name} has stopped replaying: {why}. PostgreSQL paused it; resumed, {name} would shut down. \
+                 `raise {name}` (or `heal`) raises the setting and restarts {name}"
+            )
+        };
+        model.log(Actor::Lab, Tone::Bad, text);
+    }
+}
+
+/// Records whether the user paused replay. That is so if two samples in a row show the pause, the primary was sampled
+/// since the first of them, and no setting is too low. A pause by PostgreSQL comes with a line in the log.
+fn record_replay_pause(model: &mut ModelMut, name: &NodeName, was_paused: bool) {
+    let Some(node) = model.node(name) else { return };
+    let Some(sample) = &node.sample else { return };
+    let is_shortfall_resolved = node.shortfall.as_ref().is_some_and(|low| low.is_resolved(sample));
+
+    // The primary may have restarted, or be restarting, with settings that no sample has shown yet.
+    let previous_sample_at = node.previous_position.map(|position| position.sampled_at);
+    let has_known_settings =
+        |source: &Node| !source.is_running() || (source.is_responding() && source.sampled_at > previous_sample_at);
+    let are_settings_known = model.source_of(node).is_none_or(has_known_settings);
+    let paused_by_user = sample.replay_paused
+        && (node.paused_by_user || (was_paused && are_settings_known && model.setting_shortfalls(node).is_empty()));
+
+    let Some(node) = model.node_mut(name) else { return };
+    node.paused_by_user = paused_by_user;
+    if is_shortfall_resolved {
+        node.shortfall = None;
+    }
+}
+
+fn record_engine_status(model: &mut ModelMut, outage_reason: Option<String>) {
+    match (outage_reason, model.shared.engine_down.take()) {
+        (Some(why), None) => {
+            let text = format!("the engine stopped answering: {why}; showing the last known state");
+            model.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
+            model.shared.engine_down = Some((model.shared.now, why));
+        }
+        (Some(why), Some((since, _))) => model.shared.engine_down = Some((since, why)),
+        (None, Some((since, _))) => {
+            let text = format!(
+                "the engine answers again after {:.1} s",
+                model.shared.now.ms_since(since) as f64 / 1e3
+            );
+            model.shared.announce(Actor::Lab, Tone::Good, text, Vec::new());
+        }
+        (None, None) => {}
+    }
+}
+
+fn record_relay_status(model: &mut ModelMut, outage_reason: Option<String>) {
+    let (tone, text) = match outage_reason {
+        Some(why) => {
+            let text =
+                "the relay container has exited; nothing passes between nodes until replab has started another one";
+            (
+                Tone::Bad,
+                if why.is_empty() {
+                    text.to_owned()
+                } else {
+                    format!("{text} ({why})")
+                },
+            )
+        }
+        None => (
+            Tone::Good,
+            "a new relay container is running; link faults are unchanged".to_owned(),
+        ),
+    };
+    model.shared.announce(Actor::Lab, tone, text, Vec::new());
+}
+
+fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effect> {
+    let now = model.shared.now;
+    let Some(node) = model.node_mut(name) else {
+        return Vec::new();
+    };
+
+    // While a node's server is down, another server may have its port.
+    let known_identifier = node.sample.as_ref().map(|old| old.system_identifier);
+    if node.is_down() && known_identifier.is_some_and(|known| known != sample.system_identifier) {
+        return Vec::new();
+    }
+
+    let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
+    let outage = node.unreachable.take();
+    if node.state == NodeState::Created {
+        node.state = NodeState::Running;
+        node.state_since = now;
+    }
+
+    let has_sync_rule = sample.role == Role::Primary && !sample.settings.synchronous_standby_names.is_empty();
+    let last = node.sample.as_ref().filter(|s| s.role == sample.role);
+    node.wal_rates = [wal_bytes_per_second(node, now, &sample), node.wal_rates[0]];
+    node.previous_position = node.sampled_at.zip(last).map(|(sampled_at, last)| SampledPosition {
+        sampled_at,
+        timeline: last.timeline,
+        wal: last.wal,
+    });
+    node.sampled_at = Some(now);
+    let previous = node.sample.replace(sample);
+    let was_reported = std::mem::take(&mut node.reported.unreachable);
+
+    record_replay_pause(model, name, was_paused);
+    causes::follow_sample(model, name, previous.as_ref());
+    if model.shared.is_resetting() {
+        return Vec::new();
+    }
+
+    model.ledger.had_sync_rule |= has_sync_rule;
+    if was_reported && let Some((since, _)) = outage {
+        let text = format!("{name} answers again after {:.1} s", now.ms_since(since) as f64 / 1e3);
+        model.log(Actor::Lab, Tone::Good, text);
+    }
+
+    let effects = match copies::follow_sample(model, name, previous.as_ref()) {
+        Some(follow_up) => run(model, follow_up),
+        None => roles::follow_sample(model, name, previous.as_ref()),
+    };
+    subscribers::report_changes(model, name, previous.as_ref());
+    archive_reports::follow_sample(model, name, previous.as_ref());
+    if model.primary.as_ref() == Some(name) {
+        write_results::resolve_guarantee(model);
+    }
+
+    let is_write_target = model.write_target_name() == Some(name);
+    if is_write_target {
+        report_blocked_commits(model);
+    }
+
+    report_link_state_changes(model, Some(name));
+    report_slot_status_changes(model, name);
+    if is_write_target {
+        report_unknown_sync_standbys(model);
+    }
+    effects
+}
+
+/// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as
+/// `SAMPLE_INTERVAL_MS` at least.
+fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
+    let Some((seen, last)) = node.sampled_at.zip(node.sample.as_ref()) else {
+        return 0;
+    };
+    sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(SAMPLE_INTERVAL_MS)
+}
+
+fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
+    let rows: Vec<SlotRow> = model
+        .slots()
+        .into_iter()
+        .filter(|s| s.on == *name)
+        .map(|s| s.row)
+        .collect();
+    for row in rows {
+        let Some(node) = model.node_mut(name) else { continue };
+        let Some(status) = row.wal_status else { continue };
+
+        // A new slot is reported only if it isn't healthy.
+        let previous = node.reported.slots.insert(row.name.clone(), status);
+        if status != previous.unwrap_or(WalStatus::Reserved) {
+            let (tone, text) = wording::describe_slot_wal_status(model.view(), name, &row);
+            model.log(Actor::Lab, tone, text);
+        }
+    }
+}
+
+/// Reports once which connections the rule counts though they are not, or may not be, standbys of the lab.
+fn report_unknown_sync_standbys(model: &mut ModelMut) {
+    let current = model.view().describe_foreign_senders();
+    let reported = std::mem::replace(&mut model.reported_impostors, current.clone());
+    for text in current.iter().filter(|text| !reported.contains(text)) {
+        model.log(Actor::Lab, Tone::Warn, text.clone());
+    }
+
+    let are_all_gone = current.is_empty() && !reported.is_empty();
+    if are_all_gone && !model.write_target_rule_text().unwrap_or_default().trim().is_empty() {
+        let server = model
+            .write_target_name()
+            .map_or(String::new(), |server| format!(" of {server}"));
+        model.log(
+            Actor::Lab,
+            Tone::Good,
+            format!("only standbys of the lab count for the rule{server} again"),
+        );
+    }
+}
+
+fn report_blocked_commits(model: &mut ModelMut) {
+    let waiting = model.view().blocked_commits().iter().filter(|w| w.listed).count();
+    // Without a rule PostgreSQL is just releasing them.
+    let has_sync_rule = model
+        .write_target_rule_text()
+        .is_some_and(|text| !text.trim().is_empty());
+    let is_caused_by_replab = model.view().replab_recently_stalled() || model.view().is_comparing_rules();
+
+    match (model.reported_waiting, waiting) {
+        (0, 1..) if has_sync_rule && !is_caused_by_replab => {
+            let whom = model.view().required_standbys().describe();
+            let server = model.write_target_name().map_or("the primary", NodeName::as_str);
+            let commits = count_with_noun(waiting as u64, "commit");
+            let wait = singular_or_plural(waiting as u64, "waits", "wait");
+            let text =
+                format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
+            model.log(Actor::Lab, Tone::Warn, text);
+            model.reported_waiting = waiting;
+        }
+        (1.., 0) => {
+            model.log(Actor::Lab, Tone::Good, "no commit is blocked any more");
+            model.reported_waiting = 0;
+        }
+        _ => {}
+    }
+}
+
+fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWait>) {
+    let Some(node) = model.node_mut(name) else { return };
+    let reported_holder = std::mem::replace(&mut node.reported.lock_holder, locked.as_ref().map(|locked| locked.pid));
+    match locked {
+        Some(locked) if reported_holder != Some(locked.pid) => {
+            let text = wording::describe_lock_wait(name, &locked);
+            model.log(Actor::Lab, Tone::Warn, text);
+        }
+        None if reported_holder.is_some() => {
+            model.log(
+                Actor::Lab,
+                Tone::Good,
+                format!("no session on {name} waits for a lock any more"),
+            );
+        }
+        _ => {}
+    }
+}
+
+/// Reports once when the state of a standby's link changes. With `sampled_node`, only the links of that node and of its
+/// standbys are checked.
+fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeName>) {
+    if model.shared.is_resetting() || model.view().is_comparing_rules() {
+        return;
+    }
+
+    let concerns = |n: &Node| sampled_node.is_none_or(|sampled| n.name == *sampled || n.follows(sampled));
+    for status in model.view().replication_status_of(concerns) {
+        let word = match &status.link {
+            LinkStatus::Connected(state) => state.to_string(),
+            LinkStatus::LastKnown { .. } => "last known".to_owned(),
+            LinkStatus::Disconnected => "disconnected".to_owned(),
+            LinkStatus::Forked => "forked".to_owned(),
+            LinkStatus::Unseen => continue,
+        };
+        let Some(upstream) = status.upstream.as_ref() else {
+            continue;
+        };
+
+        // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
+        let upstream_answers = model.node(upstream).is_some_and(Node::is_responding);
+
+        // Links that broke while replab was stalled recover automatically; those that don't are reported later.
+        let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
+        let is_caused_by_stall = lost && model.view().replab_recently_stalled();
+        let cut = model.shared.links.faults_between_nodes(upstream, &status.name).cut;
+        let Some(node) = model.node_mut(&status.name) else {
+            continue;
+        };
+
+        let frozen = node.is_frozen();
+        let receives = node.receiver().is_some_and(|r| r.status == Stream::Streaming);
+        let believes_connected = cut && receives && node.is_responding();
+        if is_caused_by_stall && node.is_running() {
+            continue;
+        }
+
+        // A standby whose upstream lacks its WAL connects again and again, and never streams.
+        let is_attempt = matches!(status.link, LinkStatus::Connected(state) if state != Stream::Streaming);
+        if is_attempt && node.reported.link == "disconnected" {
+            continue;
+        }
+
+        let reported = std::mem::replace(&mut node.reported.link, word.clone());
+        if reported == word || reported.is_empty() {
+            continue;
+        }
+
+        let name = &status.name;
+        let (tone, text) = match status.link {
+            LinkStatus::LastKnown { state, .. } if frozen => (
+                Tone::Warn,
+                format!("{name} is silent, and on {upstream} PostgreSQL still calls it \"{state}\""),
+            ),
+            LinkStatus::LastKnown { .. } | LinkStatus::Disconnected if !upstream_answers => continue,
+            LinkStatus::LastKnown { state, ms } => (
+                Tone::Warn,
+                format!(
+                    "{name} has not answered {upstream} for {:.1} s; PostgreSQL still calls it \"{state}\"",
+                    ms as f64 / 1e3
+                ),
+            ),
+            LinkStatus::Connected(Stream::Streaming) => (Tone::Good, format!("{name} streams from {upstream}")),
+            LinkStatus::Disconnected if believes_connected => {
+                let text = format!(
+                    "{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't notified"
+                );
+                (Tone::Warn, text)
+            }
+            LinkStatus::Disconnected => (Tone::Warn, format!("{name} is not connected to {upstream} any more")),
+            LinkStatus::Connected(_) | LinkStatus::Forked | LinkStatus::Unseen => continue,
+        };
+        model.log(Actor::Lab, tone, text);
+    }
+}
+
+fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
+    let now = model.shared.now;
+    let resetting = model.shared.is_resetting();
+    let Some(node) = model.node_mut(name) else { return };
+    let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
+    node.unreachable = Some((since, why.clone()));
+
+    // One missed sample only means a busy machine, and a node that is down or frozen was reported already.
+    let is_unreported = !node.reported.unreachable && node.sample.is_some() && node.is_running();
+    let has_lasted = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
+    if is_unreported && has_lasted && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node))
+    {
+        if let Some(node) = model.node_mut(name) {
+            node.reported.unreachable = true;
+        }
+        model.log(Actor::Lab, Tone::Warn, wording::describe_unreachable_node(name, &why));
+    }
+
+    report_link_state_changes(model, Some(name));
+}
+
+/// Records the phase that a slow operation has reached.
+pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
+    match node.and_then(|name| model.node_mut(name)) {
+        Some(node) => node.phase = (!text.is_empty()).then_some(text),
+        None => model.shared.phase = text,
+    }
+    Vec::new()
+}
+
+/// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't
+/// count.
+pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
+    let now = model.shared.now;
+    model.shared.stall_ended_at = Some(now);
+    // The heartbeat was stalled, too.
+    model.heartbeat_since = now;
+    model.detector.reset_timers(now);
+
+    let lasted = if stalled_ms < 10_000 {
+        format!("{:.1} s", stalled_ms as f64 / 1e3)
+    } else {
+        format!("{} s", stalled_ms / 1_000)
+    };
+
+    let text = format!(
+        "replab was stalled for {lasted}. Meanwhile it sampled no node, wrote nothing and carried nothing on its links: no \
+         node is to blame for that silence"
+    );
+    if model.number == 0 {
+        model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+    }
+    Vec::new()
+}
+
+/// Checks what time alone changes: silent links, slow stops, the failure detector and late standbys.
+pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
+    if model.shared.stage != LabStage::Live {
+        return Vec::new();
+    }
+
+    report_link_state_changes(model, None);
+    lifecycle::report_exits(model);
+    causes::report_causes(model);
+    clean_stop::explain_slow_stops(model);
+    restore::follow_store(model);
+
+    let mut effects = roles::follow_primary(model);
+    effects.extend(patroni::follow(model));
+    effects.extend(check_store(model));
+    effects.extend(poll_standbys::fail_over_if_primary_dead(model));
+    for command in late_standbys::repoint_returned_standbys(model) {
+        effects.extend(requests::run_lab_issued_command(model, command));
+    }
+    effects
+}

@@ -1,0 +1,237 @@
+//! Completion of operations: updates the model and reports the result.
+
+use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::failover::{poll_standbys, promotion};
+use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
+use crate::cluster::state::initial_state;
+use crate::cluster::state::operations::MAX_FINISHED_OPS;
+use crate::cluster::wording;
+use crate::commands::handler::{self, Completed};
+use crate::diagnosis::reports as causes;
+use crate::lessons::script::Script;
+use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
+use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
+
+/// Handles the end of an operation.
+pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
+    let Some(op) = model.shared.ops.remove(&id) else {
+        return Vec::new();
+    };
+
+    // Why the command fails, although its change was made.
+    let mut incomplete = None;
+    let mut is_tolerated = false;
+    let outcome = match outcome {
+        OpOutcome {
+            result:
+                Ok(OpOutput::Incomplete {
+                    output,
+                    broken,
+                    continues_lesson,
+                }),
+            steps,
+        } => {
+            incomplete = Some(describe_broken_standbys(model.view(), &op, &broken));
+            is_tolerated = continues_lesson && lesson_tolerates_broken_standbys(model.view(), &op);
+            OpOutcome {
+                result: Ok(*output),
+                steps,
+            }
+        }
+        OpOutcome {
+            result: Ok(OpOutput::StandbysPolled(answers)),
+            steps,
+        } => {
+            if let Some(why) = poll_standbys::cancel_obsolete_election(model, id) {
+                model.shared.record_result(id, Some(why.clone()));
+                return promotion::on_handover_failed(model, id, &why);
+            }
+            match poll_standbys::on_poll_result(model, id, &op, &answers, steps.clone()) {
+                Ok(effects) => {
+                    model.shared.ops.insert(id, op);
+                    return effects;
+                }
+                Err(why) => OpOutcome {
+                    result: Err(why),
+                    steps,
+                },
+            }
+        }
+        OpOutcome {
+            result: Err(why),
+            steps,
+        } => {
+            let explained = op
+                .command
+                .as_ref()
+                .and_then(|c| handler::handler_of(model, c).explain_failure(model.view()));
+            OpOutcome {
+                result: Err(explained.unwrap_or_else(|| with_logged_error(model.view(), &op, why))),
+                steps,
+            }
+        }
+        outcome => outcome,
+    };
+
+    let failure = match &outcome.result {
+        Err(why) => Some(why.clone()),
+        Ok(_) if is_tolerated => None,
+        Ok(_) => incomplete.clone(),
+    };
+    model.shared.record_result(id, failure);
+    record_sql_result(model, id, &outcome);
+    record_for_lesson(model, &op, &outcome);
+
+    if let Some(command) = &op.command {
+        let facts = command.facts();
+        let now = model.shared.now;
+        let affected = model.nodes_in_scope(&facts, facts.observed_on);
+        for node in &mut model.nodes {
+            if affected.contains(&node.name) {
+                node.last_action_at = Some(now);
+            }
+        }
+    }
+
+    match (&op.command, &outcome.result) {
+        (_, Err(why)) => {
+            on_failed(model, &op, why, outcome.steps.clone());
+            model.shared.journal.link_result(op.entry);
+            promotion::on_handover_failed(model, id, why)
+        }
+        (None, Ok(output)) => on_lab_started(model, output, outcome.steps.clone()),
+        (Some(command), Ok(output)) => {
+            let handler = handler::handler_of(model, command);
+            let ended = Completed {
+                id,
+                op: &op,
+                outcome: output,
+            };
+            let effects = handler.on_success(model, &ended);
+            if let OpOutput::Sql(result) = output
+                && let Some(script) = &model.shared.script
+                && script.should_retry(id, result, model.shared.now)
+            {
+                return effects;
+            }
+
+            let (tone, sentence) = handler.describe_completion(model.view(), &ended);
+            model.log_command(command, Actor::Lab, tone, sentence, outcome.steps.clone());
+            model.shared.journal.link_result(op.entry);
+            if let Some(why) = incomplete {
+                let tone = if is_tolerated { Tone::Warn } else { Tone::Bad };
+                model.log(Actor::Lab, tone, format!("{command}: {why}"));
+            }
+            effects
+        }
+    }
+}
+
+/// A lesson may leave a standby broken on purpose, to prepare a task. The command still fails for `replab do`, and for
+/// a step that expects it to.
+fn lesson_tolerates_broken_standbys(model: Model, op: &Op) -> bool {
+    let Some(step) = model.shared.lesson().and_then(Script::current_step) else {
+        return false;
+    };
+    let is_from_step = op.origin == CommandOrigin::Script || (op.origin == CommandOrigin::User && step.by_learner);
+    is_from_step && step.refused.is_none()
+}
+
+fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
+    match &outcome.result {
+        Ok(OpOutput::Sql(result) | OpOutput::Files(result)) => {
+            model.shared.statement_ended(id, Some(result));
+            model.shared.sql_results.insert(id, result.clone());
+            while model.shared.sql_results.len() > MAX_FINISHED_OPS {
+                model.shared.sql_results.pop_first();
+            }
+        }
+        Err(_) => model.shared.statement_ended(id, None),
+        Ok(_) => {}
+    }
+}
+
+/// The lesson shows the error of the learner's command, and keeps the output of its own shell commands.
+fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
+    let Some(command) = &op.command else { return };
+    let Some(script) = &mut model.shared.script else { return };
+    match (op.origin, &outcome.result, command.shell_line()) {
+        (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
+        (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
+        _ => {}
+    }
+}
+
+/// Reports that an idle session ended. If its server is down, that is reported already.
+pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
+    if let Some(node) = model.shared.session_lost(name) {
+        let text = wording::describe_lost_session(model.view(), name, &node, message);
+        model.log(Actor::Lab, Tone::Warn, text);
+    }
+    Vec::new()
+}
+
+fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
+    match &op.command {
+        None => model.shared.stage = LabStage::Failed(why.to_owned()),
+        Some(command) => handler::handler_of(model, command).on_failure(model),
+    }
+
+    let what = op
+        .command
+        .as_ref()
+        .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
+    if let LabStage::Failed(reason) = &mut model.shared.stage {
+        why.clone_into(reason);
+    }
+
+    let text = format!("{what} failed: {why}");
+    match &op.command {
+        Some(command) => model.log_command(command, Actor::Lab, Tone::Bad, text, steps),
+        None => model.shared.announce(Actor::Lab, Tone::Bad, text, steps),
+    }
+}
+
+/// Adds to a failure the error of a server that ended during the operation, or of the standby that it was about.
+fn with_logged_error(model: Model, op: &Op, why: String) -> String {
+    let facts = op.command.as_ref().map(Command::facts).unwrap_or_default();
+    let is_to_stream =
+        |node: &&Node| facts.starts_node(&node.name) || (facts.repoints && facts.names.first() == Some(&node.name));
+    let ended = model
+        .nodes
+        .iter()
+        .filter(|node| node.is_down() && node.state_since >= op.since);
+    let mut concerned = ended.chain(model.nodes.iter().filter(is_to_stream));
+
+    match concerned.find_map(|node| causes::describe_error_since(model, node, op.since)) {
+        Some(error) => format!("{why} ({error})"),
+        None => why,
+    }
+}
+
+/// The failure of an [`OpOutput::Incomplete`]. It quotes one error, because the standbys mostly have the same.
+fn describe_broken_standbys(model: Model, op: &Op, broken: &[(NodeName, String)]) -> String {
+    let reasons = joined(broken.iter().map(|(_, why)| why), ", and ");
+    let mut nodes = broken.iter().filter_map(|(name, _)| model.node(name));
+    match nodes.find_map(|node| causes::describe_error_since(model, node, op.since)) {
+        Some(error) => format!("the change was made, but {reasons} ({error})"),
+        None => format!("the change was made, but {reasons}"),
+    }
+}
+
+fn on_lab_started(model: &mut ModelMut, output: &OpOutput, steps: Vec<ExactStep>) -> Vec<Effect> {
+    let effects = initial_state::start_writer_and_heartbeat(model, output);
+    let count = model.shared.topology.nodes.len() as u64;
+    let ms = model.shared.bring_up_ms.unwrap_or_default();
+    let text = format!(
+        "{} {} up after {:.1} s: PostgreSQL {} ({})",
+        count_with_noun(count, "node"),
+        singular_or_plural(count, "is", "are"),
+        ms as f64 / 1e3,
+        model.shared.postgres,
+        model.shared.runtime
+    );
+    model.shared.announce(Actor::Lab, Tone::Good, text, steps);
+    effects
+}

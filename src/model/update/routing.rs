@@ -1,0 +1,42 @@
+//! Which groups a message concerns.
+
+use crate::cluster::messages::Msg;
+use crate::cluster::nodes::sample::Observation;
+use crate::{Lab, NodeName, OpId};
+
+/// The groups that a message concerns.
+pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
+    let of_node = |name: &NodeName| vec![lab.group_index_of_node(name).unwrap_or(0)];
+    let of_op = |id: &OpId| vec![lab.shared.ops.get(id).map_or(0, |op| op.group)];
+    match msg {
+        Msg::Observed(Observation::Node(name, _))
+        | Msg::Phase(Some(name), _)
+        | Msg::Probed(name, _)
+        | Msg::OtherSlots(name, _)
+        | Msg::FirstAck(name) => of_node(name),
+        Msg::SessionEnded(name, _) => lab
+            .shared
+            .sessions
+            .get(name)
+            .map_or(vec![0], |session| of_node(&session.node)),
+        Msg::Reached(id, _) | Msg::Done(id, _) => of_op(id),
+        Msg::Observed(Observation::Engine(_) | Observation::Traffic(_) | Observation::Disk(_))
+        | Msg::Tick
+        | Msg::Stalled(_) => (0..lab.group_count()).collect(),
+        Msg::Open(_)
+        | Msg::Watched(..)
+        | Msg::Command(..)
+        | Msg::Play(_)
+        | Msg::Queried(..)
+        | Msg::ShellOpened
+        | Msg::Graded(..)
+        | Msg::Shop(_)
+        | Msg::Phase(None, _)
+        | Msg::Observed(Observation::Relays(_) | Observation::Store(_) | Observation::Patroni(_))
+        | Msg::Tried(_)
+        | Msg::Wrote(_)
+        | Msg::Pulse(_)
+        | Msg::Reads(_)
+        | Msg::Of(..) => vec![0],
+    }
+}

@@ -1,0 +1,154 @@
+//! The journal: what happened, in sentences, oldest first. It keeps a limited number of entries.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ExactStep, Stamp};
+
+const MAX_ENTRIES: usize = 2_000;
+
+/// Where an entry comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Actor {
+    #[serde(rename = "You")]
+    User,
+    /// The lesson.
+    Script,
+    Lab,
+    /// `replab do`, from another program.
+    #[serde(rename = "Outside")]
+    External,
+    /// What Patroni has logged, or has written to etcd.
+    Patroni,
+}
+
+impl Actor {
+    /// "you", "script", "lab", "do", "patroni".
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::User => "you",
+            Self::Script => "script",
+            Self::Lab => "lab",
+            Self::External => "do",
+            Self::Patroni => "patroni",
+        }
+    }
+}
+
+/// The severity of an entry, which decides its colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tone {
+    /// Neither good nor bad.
+    Plain,
+    Good,
+    Warn,
+    /// A failure or a refusal.
+    Bad,
+}
+
+/// An entry of the journal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalEntry {
+    /// When it was written.
+    pub at: Stamp,
+    /// Where it comes from.
+    #[serde(rename = "who")]
+    pub actor: Actor,
+    pub tone: Tone,
+    /// One sentence.
+    pub text: String,
+    /// The exact SQL, file lines or engine calls behind it.
+    pub steps: Vec<ExactStep>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Journal {
+    entries: VecDeque<JournalEntry>,
+    /// How many old entries were dropped: readers refer to entries by number.
+    #[serde(rename = "gone")]
+    dropped: usize,
+    /// For the entry of a command, the number of the entry with its result.
+    results: BTreeMap<usize, usize>,
+}
+
+impl Journal {
+    /// Adds an entry; a full journal drops its oldest.
+    pub fn add(&mut self, entry: JournalEntry) {
+        if self.entries.len() == MAX_ENTRIES {
+            self.entries.pop_front();
+            self.dropped += 1;
+        }
+        self.entries.push_back(entry);
+    }
+
+    /// Removes the entries from this number on.
+    pub(crate) fn truncate(&mut self, entry: usize) {
+        self.entries.truncate(entry.saturating_sub(self.dropped));
+    }
+
+    /// Redacts the text of each entry that `is_secret`. The entries keep their numbers.
+    pub fn redact(&mut self, is_secret: impl Fn(&str) -> bool) {
+        for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {
+            "(left out: this line may have a password)".clone_into(&mut entry.text);
+        }
+    }
+
+    /// All entries kept, oldest first.
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &JournalEntry> + ExactSizeIterator {
+        self.entries.iter()
+    }
+
+    /// How many entries were ever written.
+    pub fn total_entries_written(&self) -> usize {
+        self.dropped + self.entries.len()
+    }
+
+    /// Entry `n`, or the nearest one that is still kept; None while the journal is empty.
+    pub fn nearest_kept_entry(&self, n: usize) -> Option<(usize, &JournalEntry)> {
+        let last = self.total_entries_written().checked_sub(1)?;
+        let n = n.clamp(self.dropped, last);
+        self.entries.get(n - self.dropped).map(|entry| (n, entry))
+    }
+
+    /// The number of the newest entry that ends with this text.
+    pub(crate) fn last_with(&self, text: &str) -> Option<usize> {
+        self.entries
+            .iter()
+            .rposition(|entry| entry.text.ends_with(text))
+            .map(|i| self.dropped + i)
+    }
+
+    /// Records that the newest entry is the result of the command in the entry `command_entry`, and forgets such links
+    /// of dropped entries.
+    pub(crate) fn link_result(&mut self, command_entry: Option<usize>) {
+        if let Some(command_entry) = command_entry {
+            self.results
+                .insert(command_entry, self.total_entries_written().saturating_sub(1));
+        }
+        self.results = self.results.split_off(&self.dropped);
+    }
+
+    /// The exact steps of an entry; for a command's entry, the steps taken for it.
+    pub fn steps_of_entry(&self, n: usize) -> &[ExactStep] {
+        let steps = |n: usize| {
+            self.nearest_kept_entry(n)
+                .map_or(&[][..], |(_, entry)| &entry.steps[..])
+        };
+        match (steps(n), self.results.get(&n)) {
+            ([], Some(result)) => steps(*result),
+            (steps, _) => steps,
+        }
+    }
+
+    /// The number of the newest entry with exact steps; if none has any, of the newest entry.
+    pub fn last_entry_number_with_steps(&self) -> usize {
+        let index = self.entries.iter().rposition(|entry| !entry.steps.is_empty());
+        index.map_or(self.total_entries_written().saturating_sub(1), |i| self.dropped + i)
+    }
+
+    /// The entries from number `n` on, as far as they are still kept.
+    pub fn entries_since(&self, n: usize) -> impl Iterator<Item = &JournalEntry> {
+        self.entries.iter().skip(n.saturating_sub(self.dropped))
+    }
+}

@@ -1,0 +1,374 @@
+//! The key bindings of the main screen, one row each: label, handler and help text. The hint line, the help,
+//! docs/keys.md and the dispatch of keys (`input`) all read this table.
+
+use actions::{
+    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
+    heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
+    open_history, promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page,
+    select_next_group, selected_node_name, show_next_hint, stop_or_start, toggle_autoplay, toggle_freeze,
+    toggle_mouse_capture, toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
+};
+use binding::{KeyBinding, KeyCategory, KeyHandler};
+use replab_model::cluster::command::{
+    Command, HandoverCommand, LabCommand, MemberCommand, PatroniCommand, PowerAction, TraceCommand, WorkloadCommand,
+};
+
+use crate::input::keys::{EJECT, Intent, Key};
+use crate::windows::client::ClientWindow;
+use crate::windows::command::CommandWindow;
+use crate::windows::confirm::ConfirmWindow;
+use crate::windows::contents::ContentsWindow;
+use crate::windows::files::FilesWindow;
+use crate::windows::follow::FollowWindow;
+use crate::windows::help::HelpWindow;
+use crate::windows::link::LinkWindow;
+use crate::windows::logs::LogsWindow;
+use crate::windows::recipes::RecipesWindow;
+use crate::windows::rule::RuleWindow;
+use crate::windows::shared_rows::SharedRowsWindow;
+use crate::windows::sql::SqlWindow;
+use crate::windows::steps::StepsWindow;
+use crate::windows::verdict::VerdictWindow;
+use crate::windows::why::WhyWindow;
+use crate::windows::writer::{WriterWindow, pause};
+
+pub(crate) mod actions;
+pub mod binding;
+pub(crate) mod instructions;
+pub(crate) mod lesson_keys;
+pub(crate) mod next_steps;
+
+use Key::Char as C;
+use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
+use KeyHandler::{Action, Navigate, Open, Send};
+
+const DIGITS: &[Key] = &[C('2'), C('3'), C('4'), C('5'), C('6'), C('7'), C('8'), C('9')];
+
+/// All keys of the main screen.
+pub const TABLE: &[KeyBinding] = &[
+    Node.new_binding(
+        &[C('k')],
+        "kill",
+        Action(|m, v| Ok(PowerAction::Kill.command_for(selected_node_name(m, v)?))),
+    )
+    .hint(2)
+    .help("kill it, as a crash would (SIGKILL)"),
+    Node.new_binding(&[C('f')], "freeze", Action(toggle_freeze))
+        .hint(3)
+        .help("freeze it (connected, but silent), or thaw it"),
+    Node.new_binding(&[C('x')], "cut", Action(toggle_upstream_link_cut))
+        .hint(4)
+        .help("cut the link to its upstream (silent, both directions), or heal it"),
+    Node.new_binding(&[C('p')], "promote", Action(promote))
+        .hint(5)
+        .help("make this standby a primary; the rule doesn't move with it"),
+    Node.new_binding(&[C('o')], "stop", Action(stop_or_start))
+        .hint(11)
+        .help("off and on: shut it down cleanly, or start it"),
+    Node.new_binding(&[C('z')], "replay", Action(toggle_replay_pause))
+        .help("create lag: pause replay on this standby (it keeps receiving), or resume it"),
+    Node.new_binding(
+        &[C('n')],
+        "link",
+        Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))),
+    )
+    .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
+    .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal; their traffic"),
+    Node.new_binding(
+        &[C('j')],
+        "rejoin",
+        Action(|m, v| {
+            Ok(MemberCommand::Rejoin {
+                node: selected_node_name(m, v)?,
+                method: None,
+            }
+            .into())
+        }),
+    )
+    .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
+    Node.new_binding(
+        &[C('P')],
+        "switchover",
+        Action(|m, v| Ok(HandoverCommand::Switchover(selected_node_name(m, v)?).into())),
+    )
+    .help("planned switchover to this standby: no write is lost"),
+    Node.new_binding(&[C('F')], "follow", Open(FollowWindow::open))
+        .help("repoint this standby to another upstream"),
+    Node.new_binding(&[C('a')], "add", Action(add_standby))
+        .hint(14)
+        .help("add a standby that follows it, by pg_basebackup"),
+    Node.new_binding(
+        &[C('d')],
+        "remove",
+        Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
+    )
+    .help("remove it and all its data (asks)"),
+    Node.new_binding(
+        &[C('i')],
+        "SQL",
+        Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))),
+    )
+    .hint(16)
+    .help("run SQL on it"),
+    Node.new_binding(&[C('$')], "shell", Send(crate::panels::shell::open))
+        .hint(11)
+        .help("a shell on it, or on the node of a lesson's step; Ctrl-] leaves the shell running"),
+    Node.new_binding(&[C('Y')], "why", Send(WhyWindow::open))
+        .offers(&["why"])
+        .help("why a node is broken: the evidence, and the commands that fix it"),
+    Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
+        .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
+    Node.new_binding(
+        &[C('L')],
+        "logs",
+        Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, false)))),
+    )
+    .hint(15)
+    .help("its server log"),
+    Node.new_binding(
+        &[C('/')],
+        "find",
+        Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))),
+    )
+    .help("its server log, filtered"),
+    Rule.new_binding(&[C('S')], "rule", Action(cycle_sync_standby_rule))
+        .hint(6)
+        .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
+    Rule.new_binding(&[C('s')], "edit rule", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
+        .hint(12)
+        .offers(&["sync"])
+        .help("edit the synchronous rule, with what it means"),
+    Rule.new_binding(
+        &[C('l')],
+        "commit level",
+        Action(|m, _| Ok(WorkloadCommand::Commit(m.writer.plan.level.next_level_wrapping()).into())),
+    )
+    .help("cycle the writer's synchronous_commit: off, local, remote_write, on, remote_apply"),
+    Rule.new_binding(&[C('c')], "cancel", Action(cancel_waiting_commit))
+        .help("cancel the commits that wait for a standby; they stay committed on the primary"),
+    Writes
+        .new_binding(&[C('w')], "writer", Open(|_, _| Ok(Box::new(WriterWindow { line: 0 }))))
+        .hint(7)
+        .offers(&["clients", "rate", "commit"])
+        .help("clients, rate and level of the writer"),
+    Writes
+        .new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m))))
+        .help("pause or resume the writer"),
+    Writes
+        .new_binding(
+            &[C('1')],
+            "one write",
+            Action(|_, _| Ok(WorkloadCommand::Write(1).into())),
+        )
+        .hint(13)
+        .help("one write now"),
+    Writes
+        .new_binding(&[C('r')], "trace", Action(|_, _| Ok(TraceCommand::Commit.into())))
+        .hint(8)
+        .help("trace one commit: its sequence diagram with measured times; ↓ steps through the arrows"),
+    Writes
+        .new_binding(
+            &[C('!')],
+            "burst",
+            Action(|_, _| Ok(WorkloadCommand::Write(100).into())),
+        )
+        .help("a burst of 100 writes"),
+    Writes
+        .new_binding(&[C('v')], "verify", Action(|_, _| Ok(Command::VERIFY)))
+        .hint(10)
+        .help("read every node: which acknowledged writes are lost or stranded"),
+    Writes
+        .new_binding(
+            &[C('T')],
+            "client",
+            Open(|_, _| Ok(Box::new(ClientWindow { scrolled_back: 0 }))),
+        )
+        .help("what one client sent, and what came back, warnings too"),
+    Writes
+        .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
+        .help("the last verdict, node by node: present, missing, stranded"),
+    Writes
+        .new_binding(&[C('G')], "copies", Open(SharedRowsWindow::open))
+        .offers(&["diff", "conflict", "resolve", "conflict-policy"])
+        .help("the rows that groups share: compare them, create a conflict, resolve it"),
+    Writes
+        .new_binding(
+            &[C('D')],
+            "watch",
+            Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))),
+        )
+        .help("watch a query: its rows on every server side by side, with differences marked; or stop watching"),
+    Lesson
+        .new_binding(&[C(' '), C('.')], "next", Send(next_step))
+        .continuing_lesson()
+        .help("continue the lesson"),
+    Lesson
+        .new_binding(
+            DIGITS,
+            "answer",
+            Send(|_, _| Err("no question is asked now".to_owned())),
+        )
+        .help("answer the lesson's question; while one is asked, 1 does that too"),
+    Lesson
+        .new_binding(&[C('H')], "hint", Send(show_next_hint))
+        .help("a hint, where the lesson has one for this step"),
+    Lesson
+        .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
+        .help("go back to the previous text"),
+    Lesson
+        .new_binding(
+            &[C('['), C(']')],
+            "chapter",
+            Send(|m, _| running_lesson(m).and(Err("there is no chapter after this one".into()))),
+        )
+        .help("to the start of this chapter, or to the next one; the cluster is rebuilt to that point"),
+    Lesson
+        .new_binding(&[C('A')], "autoplay", Send(toggle_autoplay))
+        .help("toggle autoplay: the lesson continues after a reading time; questions always wait"),
+    Lesson
+        .new_binding(&[C('<'), C('>')], "speed", Send(|m, _| running_lesson(m).map(|_| None)))
+        .help("slower or faster autoplay: 0.5 to 4 times the usual reading pace"),
+    Lesson
+        .new_binding(&[C('C')], "contents", Open(ContentsWindow::open))
+        .help("all steps: what is done, where the lesson is, what comes; Enter goes to a step"),
+    Lesson
+        .new_binding(&[C('M')], "recipes", Open(RecipesWindow::open))
+        .help("at the last text: the recipes that it only names"),
+    Lesson
+        .new_binding(&[C('N')], "next lesson", Send(next_lesson))
+        .help("after the end: close this lab and open the next lesson"),
+    Lesson
+        .new_binding(&[C('X')], "leave", Send(leave_or_resume_lesson))
+        .help("leave the lesson (the lab stays), or return to it"),
+    Navigation
+        .new_binding(&[Key::Up, Key::Left], "up", Navigate(|m, v| move_cursor(m, v, -1)))
+        .help("the previous node, entry or line"),
+    Navigation
+        .new_binding(&[Key::Down, Key::Right], "down", Navigate(|m, v| move_cursor(m, v, 1)))
+        .help("the next node, entry or line"),
+    Navigation
+        .new_binding(&[Key::PageUp], "page up", Navigate(|m, v| scroll_by_page(m, v, -1)))
+        .help("a page up; during a lesson, in its text"),
+    Navigation
+        .new_binding(&[Key::PageDown], "page down", Navigate(|m, v| scroll_by_page(m, v, 1)))
+        .help("a page down; during a lesson, in its text"),
+    Navigation
+        .new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000)))
+        .help("the first one"),
+    Navigation
+        .new_binding(&[Key::End], "last", Navigate(|m, v| move_cursor(m, v, 10_000)))
+        .help("the last one, and follow new entries"),
+    Navigation
+        .new_binding(&[Key::Tab], "next panel", Navigate(|m, v| move_focus(m, v, 1)))
+        .help("focus the next panel; where panels share a pane, bring it to the front"),
+    Navigation
+        .new_binding(&[Key::BackTab], "prev panel", Navigate(|m, v| move_focus(m, v, -1)))
+        .help("focus the previous panel"),
+    Navigation
+        .new_binding(&[C('+'), C('='), C('-')], "zoom", Navigate(toggle_zoom))
+        .hint(16)
+        .help("maximise the focused panel, or restore it"),
+    Navigation
+        .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
+        .help("for a projector: one sentence in large letters, and the focused panel"),
+    Navigation
+        .new_binding(
+            &[C('b')],
+            "lag graph",
+            Navigate(crate::panels::graphs::show_lag_or_switch_unit),
+        )
+        .help("show the graph of lag; if it is shown, switch between bytes and time"),
+    Navigation
+        .new_binding(&[Key::Enter], "details", Navigate(open_details_or_toggle_zoom))
+        .help("the exact steps behind a journal entry; elsewhere zooms"),
+    Navigation
+        .new_binding(&[C('g')], "group", Navigate(select_next_group))
+        .help("show the next group, where the lab has several"),
+    Navigation
+        .new_binding(&[Key::Esc], "back", Navigate(close_zoom_or_reset_focus))
+        .help("back out: window, zoom, selection"),
+    Navigation
+        .new_binding(&[C('J')], "steps", Open(|m, v| Ok(Box::new(StepsWindow::new(m, v)))))
+        .help("the exact SQL, file lines and Docker calls behind the last action"),
+    Navigation
+        .new_binding(&[C('y')], "copy", Send(copy_sql_or_journal_entry))
+        .help("copy the lesson's SQL, else the steps behind the selected journal entry or the last action"),
+    Navigation
+        .new_binding(&[C('m')], "mouse", Send(|_, v| Ok(Some(toggle_mouse_capture(v)))))
+        .help("release the mouse to select text, or capture it again"),
+    Lab.new_binding(
+        &[C(':')],
+        "command",
+        Open(|_, _| Ok(Box::new(CommandWindow::default()))),
+    )
+    .hint(9)
+    .help("type a command; ↑ recalls earlier ones"),
+    Lab.new_binding(
+        &[C('O')],
+        "failover",
+        Action(|_, _| Ok(HandoverCommand::Failover { allow_loss: false }.into())),
+    )
+    .help("fail over: promote the most advanced standby, and repoint the others to it"),
+    Lab.new_binding(
+        &[C('K')],
+        "skip lease",
+        Action(|_, _| Ok(PatroniCommand::SkipLease.into())),
+    )
+    .help("under Patroni: end a dead leader's lease now, instead of waiting for it"),
+    Lab.new_binding(&[C('B')], "heal all", Action(heal_all))
+        .hint(8)
+        .help("heal everything: thaw, start, restore links, resume replay"),
+    Lab.new_binding(&[C('t')], "time", Send(open_history))
+        .hint(10)
+        .help("go back in time while the lab keeps running: arrows move, space plays, t returns to now"),
+    Lab.new_binding(
+        &[C('h')],
+        "heartbeat",
+        Action(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())),
+    )
+    .help("switch the lab's small write every 100 ms off, or on"),
+    Lab.new_binding(&[C('R')], "reset", Action(|_, _| Ok(Command::RESET)))
+        .help("reset the lab to its initial state (asks)"),
+    Lab.new_binding(
+        &[C('E')],
+        "eject",
+        Open(|_, _| Ok(Box::new(CommandWindow::with_text(format!("{EJECT} mycluster"))))),
+    )
+    .help("write this cluster as plain files for Docker Compose: it runs there without replab"),
+    Lab.new_binding(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
+        .help("share the lab with browsers; then shows its address and the list of pairs"),
+    Lab.new_binding(&[C('u')], "stuck", Send(report_learner_is_stuck))
+        .help("after --join: tell the teacher that you are stuck, or no longer are"),
+    Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
+        .help("all keys and commands, with the reason why a key is unavailable now; Tab: the glossary"),
+    Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw))))
+        .help("redraw the screen"),
+    Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))
+        .help("suspend replab (`fg` resumes); links and the writer are frozen meanwhile"),
+    Lab.new_binding(
+        &[C('q'), Key::Ctrl('c')],
+        "quit",
+        Open(|m, v| Ok(Box::new(ConfirmWindow::quit(m, v)))),
+    )
+    .hint(18)
+    .help("quit, or go back to the start screen; asks what should happen to the servers"),
+];
+
+/// The row of a key.
+pub(crate) fn binding_for(key: Key) -> Option<&'static KeyBinding> {
+    TABLE.iter().find(|row| row.keys.contains(&key))
+}
+
+/// The table for docs/keys.md.
+pub fn markdown_table() -> String {
+    let mut tables = Vec::new();
+    for rows in TABLE.chunk_by(|a, b| a.group == b.group) {
+        let mut table = format!("| {} | |\n|---|---|\n", rows[0].group.title());
+        for row in rows {
+            let keys = row.format_keys(|key| format!("`{key}`"));
+            table += &format!("| {keys} | {} |\n", row.help);
+        }
+        tables.push(table);
+    }
+    tables.join("\n")
+}

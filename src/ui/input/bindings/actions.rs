@@ -1,0 +1,437 @@
+//! The key handlers of the main screen, referenced from `bindings::TABLE`.
+
+use replab_model::cluster::command::{
+    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
+};
+use replab_model::cluster::messages::Playback;
+use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::lessons::script::{Script, Step, StepProgress};
+use replab_model::vocabulary::journal::Tone;
+use replab_model::{Lab, LabStage, Model, NodeName};
+
+use crate::input::bindings::next_steps::has_failed;
+use crate::input::keys::{Intent, Key, QuitMode};
+use crate::panels::lesson::sql_answers;
+use crate::panels::topology;
+use crate::screen::layout;
+use crate::view::{KeyResult, Panel, View};
+use crate::windows::confirm::{ConfirmWindow, Confirmation};
+use crate::windows::cursor::{clamped_index, wrapped_index};
+use crate::windows::steps::StepsWindow;
+
+pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
+    Ok(view.require_selected_node(model)?.name.clone())
+}
+
+pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
+    model
+        .shared
+        .script
+        .as_ref()
+        .ok_or_else(|| "no lesson is running".to_owned())
+}
+
+pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    let action = if node.is_frozen() {
+        PowerAction::Thaw
+    } else {
+        PowerAction::Freeze
+    };
+    Ok(action.command_for(node.name.clone()))
+}
+
+pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    if model.primary.as_ref() == Some(&node.name) && has_failed(node) {
+        return Err(format!(
+            "{} is the failed primary: O fails over, or select a standby to promote",
+            node.name
+        ));
+    }
+    Ok(HandoverCommand::Promote(node.name.clone()).into())
+}
+
+pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    let is_down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
+    let action = if is_down { PowerAction::Start } else { PowerAction::Stop };
+    Ok(action.command_for(node.name.clone()))
+}
+
+pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    let name = node.name.clone();
+    let Some(upstream) = topology::upstream(node).cloned() else {
+        return Err(format!(
+            "{name} has no upstream: select a standby, x cuts its link to its upstream"
+        ));
+    };
+
+    let is_cut = model.is_link_cut(&upstream, &name);
+    let link = LinkSelector::Between(upstream.into(), name.into());
+    let command = if is_cut {
+        LinkCommand::Heal(link)
+    } else {
+        LinkCommand::Inject(LinkFaultKind::Cut, link)
+    };
+    Ok(command.into())
+}
+
+pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
+    let name = node.name.clone();
+    if node.is_at_recovery_target() {
+        return Err(format!(
+            "{name} is at its recovery target: resumed, it would become a primary. p promotes it"
+        ));
+    }
+
+    let command = if paused {
+        NodeCommand::ResumeReplay(name)
+    } else {
+        NodeCommand::PauseReplay(name)
+    };
+    Ok(command.into())
+}
+
+pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
+    let selected = selected_node_name(model, view)?;
+    let free = (1..1_000)
+        .filter_map(|n| format!("s{n}").parse::<NodeName>().ok())
+        .find(|n| model.node(n).is_none());
+    let name = free.ok_or("there are too many nodes")?;
+
+    let is_primary = model.primary.as_ref() == Some(&selected);
+    let from = if is_primary { None } else { Some(selected) };
+    Ok(MemberCommand::Add { name, from }.into())
+}
+
+pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
+    let server = model.write_target_name().ok_or("there is no primary")?;
+    let standbys = model.nodes.iter().filter(|node| node.follows(server));
+    let names: Vec<String> = standbys.map(|node| node.name.to_string()).collect();
+    if names.is_empty() {
+        return Err(format!("{server} has no standby to wait for"));
+    }
+
+    let mut rules = vec![SyncRule::Off, SyncRule::First(1, names.clone())];
+    if names.len() > 1 {
+        rules.push(SyncRule::First(2, names.clone()));
+        rules.push(SyncRule::Any(1, names));
+    }
+
+    let current = model
+        .write_target_rule()
+        .and_then(|in_force| rules.iter().position(|rule| *rule == in_force));
+    let next = current.map_or(0, |i| (i + 1) % rules.len());
+    Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
+}
+
+pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
+    if model.commits_awaiting_standby().is_empty() {
+        return Err("no commit waits for a standby".to_owned());
+    }
+    Ok(RuleCommand::Cancel.into())
+}
+
+pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
+    if !model.lab_faults().is_empty() {
+        return Ok(Command::HEAL);
+    }
+
+    Err(match model.problem_badges().first() {
+        Some(problem) => format!("there is no fault to heal, but {problem}: Y says why"),
+        None => "nothing is broken".to_owned(),
+    })
+}
+
+pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+    if model.shared.stage == LabStage::Live {
+        Ok(Some(Intent::Past))
+    } else {
+        Err("nothing has happened yet".into())
+    }
+}
+
+pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if view.pair.is_none() {
+        return Err("this lab has joined no class (--join)".to_owned());
+    }
+    Ok(Some(Intent::Stuck))
+}
+
+pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if let Some(why) = why_next_step_is_blocked(model) {
+        view.next_step_refusal = Some(why.clone());
+        return Err(why);
+    }
+
+    view.scroll.remove(&Panel::Lesson);
+    let script = running_lesson(model)?;
+    let has_mistake = script.shown_mistake(model.shared.now).is_some();
+    let playback = if has_mistake { script.retry() } else { Playback::Next };
+    Ok(Some(Intent::Play(playback)))
+}
+
+pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
+    let Some(script) = &model.shared.script else {
+        return running_lesson(model).err();
+    };
+
+    let is_off_course =
+        script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
+    if is_off_course || script.is_learners_turn() || script.reread.is_some() {
+        return None;
+    }
+
+    let why = if script.fatal_step_index().is_some() {
+        "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
+    } else if script.is_over() {
+        "the lesson is over; X leaves it, and the lab stays"
+    } else if matches!(script.progress, StepProgress::Asking(_)) {
+        "the lesson asks: answer with a digit, or H for a hint"
+    } else if script.has_open_task() {
+        "the lesson continues when the goal is reached; H gives a hint"
+    } else if matches!(script.progress, StepProgress::Reading(_)) {
+        return None;
+    } else {
+        "the lesson continues when this step is done"
+    };
+    Some(why.to_owned())
+}
+
+/// The keys that answer, change the pace or go to a chapter; None for other keys, and where no lesson plays.
+pub fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
+    let script = model.shared.script.as_ref()?;
+    let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
+    match key {
+        Key::Char(digit @ '1'..='9') if script.is_awaiting_answer() => {
+            Some(Playback::Answer(digit as usize - '1' as usize))
+        }
+        Key::Char('<') => Some(Playback::Pace { faster: false }),
+        Key::Char('>') => Some(Playback::Pace { faster: true }),
+        Key::Char('[') => Some(chapter(script.previous_chapter()).map_or(Playback::Restart, Playback::Jump)),
+        Key::Char(']') => script.next_chapter().and_then(chapter).map(Playback::Jump),
+        _ => None,
+    }
+}
+
+pub fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
+    if !script.steps[..from].iter().any(Step::is_text) {
+        return Err("this is the lesson's first text".to_owned());
+    }
+    view.scroll.remove(&Panel::Lesson);
+    Ok(Some(Intent::Play(Playback::Back)))
+}
+
+pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    match script.current_step().map(|s| s.hints.len()) {
+        Some(n) if n > script.hints || script.can_show_solution() => {
+            view.scroll.remove(&Panel::Lesson);
+            Ok(Some(Intent::Play(Playback::Hint)))
+        }
+        _ if script.can_give_up() => {
+            view.windows.push(Box::new(ConfirmWindow {
+                question: Confirmation::GiveUp,
+                choice: 1,
+            }));
+            Ok(None)
+        }
+        Some(0) | None => Err("the lesson has no hint for this step".to_owned()),
+        Some(_) => Err("that was the last hint of this step".to_owned()),
+    }
+}
+
+pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    if script.is_over() {
+        return Err("the lesson is over".to_owned());
+    }
+
+    let text = if script.autoplay_since.is_some() {
+        "autoplay is off: each text waits for Space"
+    } else {
+        "autoplay is on; questions wait for you; < and > change the pace"
+    };
+    view.show_toast(Tone::Plain, text);
+    Ok(Some(Intent::Play(Playback::Auto)))
+}
+
+pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if model.shared.script.is_none() && model.shared.suspended_script.is_some() {
+        return Ok(Some(Intent::Play(Playback::Return)));
+    }
+
+    let text = if running_lesson(model)?.is_over() {
+        "X shows the lesson again"
+    } else {
+        "X returns to the lesson: it waits where it is, and the lab is yours"
+    };
+    view.show_toast(Tone::Plain, text);
+    Ok(Some(Intent::Play(Playback::Leave)))
+}
+
+pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    if !script.is_over() && view.class.is_none() && view.pair.is_none() {
+        return Err("the lesson is not over yet; C shows what comes".to_owned());
+    }
+
+    let next = view.next_lesson_name(script)?;
+    if !script.is_over() {
+        // A class that is running late may skip the rest.
+        view.windows.push(Box::new(ConfirmWindow {
+            question: Confirmation::Next(next),
+            choice: 0,
+        }));
+        return Ok(None);
+    }
+
+    Ok(Some(Intent::Quit(QuitMode::Next(next))))
+}
+
+pub fn toggle_mouse_capture(view: &mut View) -> Intent {
+    view.mouse = !view.mouse;
+    let text = if view.mouse {
+        "the mouse selects panels and nodes again"
+    } else {
+        "the mouse is released: select text with it; m captures it again"
+    };
+    view.show_toast(Tone::Plain, text);
+    Intent::Mouse(view.mouse)
+}
+
+pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    // An entry that the user has chosen comes first.
+    if view.journal.is_none()
+        && let Some(sql) = sql_answers::to_copy(model)
+    {
+        return Ok(Some(view.copy_to_clipboard(sql, ": the lesson's SQL")));
+    }
+
+    let intent = StepsWindow::new(model, view)
+        .copy(model, view)
+        .ok_or("the journal is empty")?;
+    Ok(Some(intent))
+}
+
+pub fn select_next_group(lab: &Lab, view: &mut View) {
+    if lab.group_count() < 2 {
+        view.show_toast(Tone::Plain, "this lab has one group");
+        return;
+    }
+    view.group = (view.group + 1) % lab.group_count();
+    view.node = None;
+}
+
+pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
+    let model = lab.group_at(view.group);
+    match view.focus {
+        Panel::Cluster => select_node(lab, view, by),
+        Panel::Trace => crate::panels::trace::step(model, view, by),
+        Panel::Journal => {
+            // Below the newest entry, the cursor follows new ones.
+            let end = model.shared.journal.total_entries_written();
+            let current = view
+                .journal
+                .and_then(|n| model.visible_journal_entry(n))
+                .map_or(end, |(n, _)| n);
+            let next = current.saturating_add_signed(by);
+            view.journal = if next < end {
+                model.visible_journal_entry(next).map(|(n, _)| n)
+            } else {
+                None
+            };
+        }
+        panel => {
+            let line = view.scroll.entry(panel).or_default();
+            *line = line.saturating_add_signed(by).min(10_000);
+        }
+    }
+}
+
+/// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
+pub fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
+    if view.focus == Panel::Cluster && lab.shared.script.is_some() {
+        let line = view.scroll.entry(Panel::Lesson).or_default();
+        *line = line.saturating_add_signed(by * 5).min(1_000);
+    } else {
+        move_cursor(lab, view, by * 10);
+    }
+}
+
+fn select_node(lab: &Lab, view: &mut View, by: isize) {
+    let order = topology::nodes_in_display_order(lab);
+    let selected = view.selected_node(lab.group_at(view.group)).map(|node| &node.name);
+    let current = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
+
+    // From the last node the arrow leads to the first; Home and End stay at the ends.
+    let next = if by.abs() == 1 {
+        wrapped_index(current, by, order.len())
+    } else {
+        clamped_index(current, by, order.len())
+    };
+    if let Some(&(group, node)) = order.get(next) {
+        view.select_node(group, node.clone());
+    }
+}
+
+pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
+    let mut panels = Panel::all_available(lab.first_group());
+    // After the lesson's text and the cluster comes the panel that the lesson shows.
+    let shown = layout::lesson::highlighted_so_far(lab.group_at(view.group)).next();
+    if let Some(at @ 2..) = panels.iter().position(|panel| Some(*panel) == shown) {
+        panels[2..].rotate_left(at - 2);
+    }
+
+    let current = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
+    view.focus_on(panels[wrapped_index(current, by, panels.len())]);
+}
+
+pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
+    if view.focus == Panel::Journal {
+        view.windows
+            .push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
+    } else {
+        toggle_zoom(lab, view);
+    }
+}
+
+/// Unless the user has focused another panel, the one that the lesson points at is maximised.
+pub fn toggle_zoom(lab: &Lab, view: &mut View) {
+    if view.zoom {
+        return view.close_zoom();
+    }
+
+    if view.focus == Panel::Cluster
+        && let Some(script) = &lab.shared.script
+        && let Some(panel) = script.highlights().iter().find_map(Panel::for_highlight)
+        && panel.is_available(lab.group_at(view.group))
+    {
+        view.focus_before_zoom = Some(view.focus);
+        view.focus = panel;
+    }
+
+    view.zoom = true;
+}
+
+pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
+    if view.zoom || view.large {
+        view.close_zoom();
+        view.large = false;
+    } else if view.journal.is_some() {
+        view.journal = None;
+    } else if view.shell.shown.is_some() || view.focus != Panel::Cluster {
+        view.shell.shown = None;
+        view.focus_on(Panel::Cluster);
+    } else {
+        view.node = None;
+    }
+}

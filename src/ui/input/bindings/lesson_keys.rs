@@ -1,0 +1,63 @@
+//! The keys of a lesson's current step, for the last line of the screen.
+
+use replab_model::Model;
+use replab_model::lessons::script::Script;
+use replab_scenario::recipes::related_recipes;
+
+use crate::input::bindings::actions::why_next_step_is_blocked;
+use crate::input::bindings::binding::KeyHandler;
+use crate::input::bindings::instructions::{binding_by_label, binding_for_command};
+use crate::input::keys::Key;
+use crate::view::View;
+
+/// Each key with its label, the most useful one first.
+pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Key, String)> {
+    let mut keys = Vec::new();
+    let mut add = |key: Key, label: &str| keys.push((key, label.to_owned()));
+
+    if why_next_step_is_blocked(model).is_none() && !view.hides_lesson(model) {
+        let has_mistake = script.shown_mistake(model.shared.now).is_some();
+        add(Key::Char(' '), if has_mistake { "try again" } else { "next" });
+    }
+
+    if let Some(wanted) = script.expected_command()
+        && let Some(row) = binding_for_command(wanted, model, view)
+    {
+        let words = wanted.to_string();
+        let verb = words.split(' ').next().unwrap_or_default();
+        let is_direct = matches!(row.handler, KeyHandler::Action(_));
+        add(row.keys[0], if is_direct { verb } else { row.label });
+    }
+
+    if let Some(step) = script.displayed_text_step()
+        && let Some(tool) = &step.tool
+        && let Some(row) = binding_by_label(tool)
+    {
+        add(row.keys[0], row.label);
+    }
+
+    if script.has_hints_left() {
+        add(Key::Char('H'), "hint");
+    }
+    if related_recipes(script).next().is_some() {
+        add(Key::Char('M'), "recipes");
+    }
+
+    add(Key::Char('$'), "shell");
+    if !script.shells_of_step(model).is_empty() {
+        add(Key::Char('L'), "logs");
+    }
+    if script.page_number_and_total().0 > 1 && !allows_any_key(script) {
+        add(Key::Backspace, "reread");
+    }
+
+    keys.dedup_by_key(|(key, _)| *key);
+    keys
+}
+
+/// Whether the lab's keys are offered too: in a task that allows them, and after the lesson.
+pub(crate) fn allows_any_key(script: &Script) -> bool {
+    script
+        .current_step()
+        .is_none_or(|step| script.has_open_task() && !step.shell_only)
+}

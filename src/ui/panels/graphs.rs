@@ -1,0 +1,350 @@
+//! Graphs of the last minute: replication lag, commit latency and throughput. They have the same time axis and the same
+//! marks for events.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::span;
+use ratatui::style::Style;
+use ratatui::text::Span;
+use replab_model::cluster::work::history::ChartPoint;
+use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
+use replab_model::lessons::script::Script;
+use replab_model::vocabulary::journal::{Actor, Tone};
+use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_model::{Lab, Model, NodeName, Stamp};
+
+use crate::panels::writes;
+use crate::screen::layout;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::widgets;
+use crate::widgets::plot::{self, GUTTER, Plot, Scale, Series, TICK_COLUMNS};
+
+/// The lines of a graph's panel with its frame: a legend, six rows of the plot, and the time axis.
+pub(crate) const NEEDED_HEIGHT: u16 = 10;
+
+/// The time that the graphs show: the shortest of these that has all points.
+const WINDOWS_US: [u64; 3] = [15_000_000, 30_000_000, 60_000_000];
+
+/// From this height on, the maximised graph of lag has the other two below it.
+const STACKED_HEIGHT: u16 = 17;
+
+/// A commit that has waited for longer gets a line of its own.
+const LONG_WAIT_US: u64 = 50_000;
+
+/// At most this many events are marked.
+const MAX_MARKS: usize = 12;
+const MAX_MARK_WIDTH: usize = 20;
+
+/// The points of a graph.
+struct GraphData<'a> {
+    model: Model<'a>,
+    points: Vec<&'a ChartPoint>,
+    moments: Vec<Stamp>,
+    axis: TimeAxis,
+}
+
+/// Draws one graph into an area: the legend in its top row, and the plot below.
+type DrawGraph = fn(&mut Buffer, Rect, &GraphData, &View);
+
+pub(crate) fn lag_title(view: &View) -> &'static str {
+    if view.lag_as_time {
+        "Lag · as time"
+    } else {
+        "Lag · in bytes"
+    }
+}
+
+pub(crate) fn show_lag_or_switch_unit(lab: &Lab, view: &mut View) {
+    let screen = layout::layout_at_last_size(lab.group_at(view.group), view);
+    if screen.pane(Panel::Lag).is_some() {
+        view.lag_as_time = !view.lag_as_time;
+    } else {
+        view.focus_on(Panel::Lag);
+    }
+}
+
+pub(crate) fn draw_lag(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    if model.nodes.len() < 2 {
+        widgets::draw_placeholder(buf, inner, "No standby. `a` adds one.", &view.theme);
+    } else if view.zoom && inner.height >= STACKED_HEIGHT {
+        draw_stacked(buf, inner, model, view, &[lag_graph, latency_graph, throughput_graph]);
+    } else {
+        draw_stacked(buf, inner, model, view, &[lag_graph]);
+    }
+}
+
+pub(crate) fn draw_latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    draw_stacked(buf, inner, model, view, &[latency_graph]);
+}
+
+pub(crate) fn draw_throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    draw_stacked(buf, inner, model, view, &[throughput_graph]);
+}
+
+/// Graphs of equal height above one time axis. The first gets the spare rows, and the labels of the marks.
+fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs: &[DrawGraph]) {
+    if inner.width < GUTTER + 3 || inner.height < 3 {
+        return;
+    }
+
+    let now = model.shared.now;
+    let age_us = model
+        .group
+        .history
+        .recent_points()
+        .next()
+        .map_or(0, |oldest| now.us_since(oldest.at));
+    let window_us = WINDOWS_US.into_iter().find(|us| *us >= age_us).unwrap_or(WINDOWS_US[2]);
+    let from = Stamp(now.0 - window_us.min(age_us));
+    let to = Stamp(from.0.saturating_add(window_us));
+    let axis_row = widgets::last_row(plot_area(inner));
+    let axis = TimeAxis::covering(from, to, axis_row.width.into(), TICK_COLUMNS);
+
+    let start = axis.period().start;
+    let points: Vec<&ChartPoint> = model
+        .group
+        .history
+        .recent_points()
+        .skip_while(|point| point.at < start)
+        .collect();
+
+    let data = GraphData {
+        model,
+        moments: points.iter().map(|point| point.at).collect(),
+        points,
+        axis,
+    };
+    let mut marks = event_marks(model, start);
+    let mut rest = widgets::top_rows(inner, inner.height - 1);
+
+    for (n, draw) in graphs.iter().enumerate() {
+        let area = widgets::top_rows(rest, rest.height.div_ceil((graphs.len() - n) as u16));
+        draw(buf, area, &data, view);
+        plot::draw_marks(buf, plot_area(area), axis, &marks, &view.theme);
+        for (_, label) in &mut marks {
+            label.clear();
+        }
+        rest = widgets::skip_top_rows(rest, area.height);
+    }
+
+    plot::draw_time_axis(buf, axis_row, axis, &view.theme);
+}
+
+/// Below the legend, and right of the labels.
+fn plot_area(area: Rect) -> Rect {
+    Rect {
+        x: area.x + GUTTER,
+        width: area.width - GUTTER - 1,
+        ..widgets::skip_top_rows(area, 1)
+    }
+}
+
+impl GraphData<'_> {
+    fn series<'a>(&self, name: &'a str, style: Style, value: &dyn Fn(&ChartPoint) -> Option<f64>) -> Series<'a> {
+        Series {
+            name,
+            values: self.points.iter().map(|point| value(point)).collect(),
+            style,
+            is_filled: false,
+        }
+    }
+
+    /// Draws a plot below the entries of its legend that fit.
+    fn draw(&self, buf: &mut Buffer, area: Rect, legend: Vec<[Span<'static>; 2]>, plot: &Plot, view: &View) {
+        let legend = widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2);
+        widgets::line(buf, area, legend);
+        plot.draw(buf, plot_area(area), self.axis, view);
+    }
+}
+
+fn legend_entry(name: &str, style: Style, value: &str, theme: &Theme) -> [Span<'static>; 2] {
+    [span!(style; "{name} "), span!(theme.strong; "{value}  ")]
+}
+
+fn lag_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
+    let theme = &view.theme;
+    let model = data.model;
+    let colours = [
+        theme.info,
+        theme.warn,
+        theme.good,
+        theme.steps[3],
+        theme.bad,
+        theme.steps[1],
+    ];
+
+    let (scale, format): (Scale, fn(f64) -> String) = if view.lag_as_time {
+        (Scale::Decimal(10_000.0), format_axis_micros)
+    } else {
+        (Scale::Binary(8_192.0), |bytes| metrics::format_bytes(bytes as u64))
+    };
+    let mut lines = Vec::new();
+    let mut legend = Vec::new();
+    let mut position = 0;
+
+    for (n, node) in model.nodes.iter().enumerate() {
+        // The first node is usually the primary, so the second node gets the first colour.
+        let style = colours[(n + colours.len() - 1) % colours.len()];
+        let series = data.series(node.name.as_str(), style, &|point| {
+            lag_of(point, &node.name, position, view)
+        });
+        let is_standby = node.upstream.is_some() && !node.is_primary();
+
+        if is_standby {
+            let value = match series.values.last().copied().flatten() {
+                Some(us) if view.lag_as_time => metrics::format_micros(us as u64),
+                Some(bytes) => format(bytes),
+                None if model.is_fetching_from_archive(node) => "from archive".to_owned(),
+                None if node.is_down() || node.receiver().is_none() => "disconnected".to_owned(),
+                None => "unknown".to_owned(),
+            };
+            legend.push(legend_entry(node.name.as_str(), style.bold(), &value, theme));
+            position += 1;
+        }
+
+        lines.push(series);
+    }
+
+    lines.reverse();
+    let plot = Plot {
+        moments: &data.moments,
+        series: &lines,
+        scale,
+        format,
+    };
+    data.draw(buf, area, legend, &plot, view);
+}
+
+/// A standby's lag at a point. It is at the `expected` position among the point's lags, unless standbys have changed.
+fn lag_of(point: &ChartPoint, name: &NodeName, expected: usize, view: &View) -> Option<f64> {
+    let lag = match point.lags.get(expected) {
+        Some(lag) if lag.standby == *name => lag,
+        _ => point.lags.iter().find(|lag| lag.standby == *name)?,
+    };
+    let value = if view.lag_as_time { lag.us? } else { lag.bytes? };
+    Some(value as f64)
+}
+
+fn latency_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
+    let theme = &view.theme;
+    let pulse = &data.model.writer.pulse;
+    let lines = [
+        data.series("", theme.info, &|point| point.p99_us.map(|us| us as f64)),
+        data.series("", theme.good, &|point| point.p50_us.map(|us| us as f64)),
+        data.series("waiting", theme.warn, &|p| {
+            (p.oldest_us > LONG_WAIT_US).then_some(p.oldest_us as f64)
+        }),
+    ];
+
+    let entry = |name, style, us: Option<u64>| {
+        let value = us.map_or_else(|| "–".to_owned(), metrics::format_micros);
+        legend_entry(name, style, &value, theme)
+    };
+    let mut legend = Vec::new();
+    if let Some(oldest_us) = pulse.waiting.iter().map(|write| write.age_us).max() {
+        let age = metrics::format_elapsed(oldest_us / 1_000);
+        legend.push(legend_entry("waiting", theme.warn, &age, theme));
+    }
+    legend.extend([
+        entry("p50", theme.good, pulse.p50_us),
+        entry("p99", theme.info, pulse.p99_us),
+        entry("max", theme.dim, pulse.max_us),
+    ]);
+
+    let plot = Plot {
+        moments: &data.moments,
+        series: &lines,
+        scale: Scale::Logarithmic(100.0),
+        format: format_axis_micros,
+    };
+    data.draw(buf, area, legend, &plot, view);
+}
+
+fn throughput_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
+    let theme = &view.theme;
+    let line = Series {
+        is_filled: true,
+        ..data.series("", theme.good, &|point| Some(point.commits_per_s))
+    };
+    let current_rate = metrics::format_rate(writes::commits_per_second(data.model));
+    let format: fn(f64) -> String = |rate| {
+        if rate < 10_000.0 {
+            metrics::format_rate(rate)
+        } else {
+            format!("{}k/s", rate / 1e3)
+        }
+    };
+
+    let plot = Plot {
+        moments: &data.moments,
+        series: &[line],
+        scale: Scale::Decimal(20.0),
+        format,
+    };
+
+    let legend = vec![legend_entry("commits", theme.good, &current_rate, theme)];
+    data.draw(buf, area, legend, &plot, view);
+}
+
+/// A round number of microseconds, without needless digits.
+fn format_axis_micros(us: f64) -> String {
+    let us = us.round();
+    if us < 1e6 {
+        format!("{} ms", us / 1e3)
+    } else {
+        format!("{} s", us / 1e6)
+    }
+}
+
+/// The latest events from `start` on, oldest first: commands that the journal shows, and promotions and stops that no
+/// command explains.
+fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
+    let journal = &model.shared.journal;
+    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
+    let newest_first = (0..journal.total_entries_written()).rev().zip(journal.entries().rev());
+    let commands = newest_first
+        .take_while(|(_, entry)| entry.at >= start)
+        .filter(|(n, entry)| {
+            let is_command = entry.actor != Actor::Lab && entry.tone == Tone::Plain && !entry.text.starts_with("sql ");
+            is_command && !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))
+        });
+
+    let mut marks: Vec<(Stamp, String)> = commands
+        .take(MAX_MARKS)
+        .map(|(_, entry)| (entry.at, command_mark_label(&entry.text, model)))
+        .collect();
+    let command_count = marks.len();
+
+    for lane in &model.incidents.lanes {
+        let recent_spans = lane.spans.iter().rev().take_while(|span| span.from >= start);
+        for span in recent_spans.take(MAX_MARKS) {
+            let what = match (span.state, span.detail) {
+                (LaneState::Primary, SpanDetail::Fork { .. }) => "promoted",
+                (LaneState::Down, _) => "down",
+                _ => continue,
+            };
+            let follows_command = marks[..command_count]
+                .iter()
+                .any(|(at, _)| *at <= span.from && span.from.ms_since(*at) < 1_000);
+            if !follows_command {
+                marks.push((span.from, format!("{} {what}", lane.owner.name())));
+            }
+        }
+    }
+
+    marks.sort();
+    marks.split_off(marks.len().saturating_sub(MAX_MARKS))
+}
+
+/// The command in a journal entry's text, without the group's name before it and the details after it.
+fn command_mark_label(text: &str, model: Model) -> String {
+    let without_group = model
+        .group_name
+        .as_ref()
+        .and_then(|name| text.strip_prefix(name.as_str())?.strip_prefix(": "));
+    let text = without_group.unwrap_or(text);
+    let command = text.split_once(": ").map_or(text, |(command, _)| command);
+    prose::clip(command, MAX_MARK_WIDTH)
+}

@@ -1,0 +1,194 @@
+//! What the lesson does now, or which key or command it waits for.
+
+use ratatui::macros::{line, span};
+use ratatui::style::Style;
+use ratatui::text::{Line, Span};
+use replab_model::cluster::command::Command;
+use replab_model::lessons::script::{Script, StepKind, StepProgress};
+use replab_model::{Model, Stamp};
+
+use crate::input::bindings::binding::KeyCategory;
+use crate::input::bindings::instructions::binding_by_label;
+use crate::panels::lesson::turn;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{Medium, View};
+use crate::widgets::{self, spinner_frame};
+
+/// The panel's last lines.
+pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+    let theme = &view.theme;
+    let waits_for_keys = script.reread.is_some()
+        || matches!(
+            script.progress,
+            StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
+        );
+    if view.medium != Medium::Terminal && waits_for_keys {
+        return Vec::new();
+    }
+
+    if view.past.is_some() && waits_for_keys {
+        return vec![Line::styled(
+            "past state: the keys below seek in time, not in the lesson",
+            theme.dim,
+        )];
+    }
+
+    if script.reread.is_none() {
+        if let Some(command) = script.suspending_command(model.shared.now) {
+            let text = format!(" resets the lab for the lesson: you ran `{command}`");
+            return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
+        }
+
+        if script.is_learners_turn() && script.goal.is_already_reached {
+            return vec![prompt_line("Space", " continues: this is done already", "", theme)];
+        }
+
+        if let Some(why) = &script.goal.dead_end {
+            let text = format!(" {why}: `[` restarts the chapter");
+            return badged_lines(widgets::badge("✖", theme.badge_bad), &text, width, theme);
+        }
+
+        let turn = turn::lines(script, model, width, view);
+        if !turn.is_empty() {
+            return turn;
+        }
+    }
+
+    let mut lines = Vec::new();
+    let is_reading = matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none();
+    if is_reading
+        && let Some(step) = script.displayed_text_step()
+        && let Some(tool) = &step.tool
+        && let Some(row) = binding_by_label(tool)
+    {
+        let on = if row.group == KeyCategory::Node {
+            " on the selected server"
+        } else {
+            ""
+        };
+        let text = format!("`{}`{on}: {}", row.keys[0], row.help);
+        lines = badged_lines(Span::styled("Try ", theme.strong), &text, width, theme);
+    }
+    lines.push(progress_line(script, model, width, view));
+    lines
+}
+
+/// Text after a badge; what is between backticks is a key, or to be typed.
+pub(super) fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let mut spans = vec![badge];
+    for (n, part) in text.split('`').enumerate() {
+        let is_in_backticks = n % 2 == 1;
+        spans.push(Span::styled(
+            part,
+            if is_in_backticks { theme.key } else { Style::new() },
+        ));
+    }
+    prose::wrap_spans(&spans, width, 1)
+}
+
+fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
+    let theme = &view.theme;
+    if script.reread.is_some() {
+        return prompt_line("Space", " continues towards the current text", "", theme);
+    }
+
+    let spin = spinner_frame(model.shared.now);
+    if let Some(jump) = &script.jump
+        && (script.at < jump.to || jump.reset.is_none())
+    {
+        let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
+        return prose::clipped_line(&text, theme.info, width);
+    }
+
+    let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
+    let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
+        (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
+            let has_hint_key = script.has_hints_left() && view.focused_shell().is_none();
+            let text = if has_hint_key {
+                " answers, H gives a hint"
+            } else {
+                " answers"
+            };
+            return prompt_line(&format!("1 to {}", question.choices.len()), text, "", theme);
+        }
+        (Some(_), StepProgress::Reading(_)) if script.interactive => {
+            // In a shell the other keys would be typed.
+            let width_for_keys = if view.focused_shell().is_some() { 0 } else { width };
+            return continue_prompt_line(script, model, width_for_keys, theme);
+        }
+        (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
+            let command = commands.get(*index).map(Command::as_typed).unwrap_or_default();
+            format!("{command}  {}", age(since))
+        }
+        (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {
+            let commands: Vec<String> = commands.iter().map(ToString::to_string).collect();
+            format!("{}  {}", commands.join("; "), age(since))
+        }
+        (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
+        (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
+            format!(
+                "until {}  {} of {}",
+                condition.describe_as_goal(model),
+                age(since),
+                metrics::format_duration_setting(*within_ms)
+            )
+        }
+        (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
+            format!("until {}  {}", condition.describe_as_goal(model), age(since))
+        }
+        (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
+            format!("pauses  {} of {}", age(since), metrics::format_duration_setting(*ms))
+        }
+        (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
+            return open_goal_line(script, width, theme);
+        }
+        _ => "continues automatically".to_owned(),
+    };
+    prose::clipped_line(&format!("{spin} {text}"), theme.info, width)
+}
+
+fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
+    let help = if script.has_hints_left() {
+        "   H: a hint"
+    } else if script.can_show_solution() {
+        "   H: a solution"
+    } else if script.can_give_up() {
+        "   H: give up"
+    } else {
+        ""
+    };
+
+    let text = if width < 60 {
+        ""
+    } else if script.current_step().is_some_and(|step| step.shell_only) {
+        " until the goal is reached, by shell and SQL"
+    } else {
+        " until the goal is reached   : types a command"
+    };
+    prompt_line("Your turn", text, help, theme)
+}
+
+fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
+    let left = script
+        .autoplay_left_and_total_ms(model.shared.now)
+        .map(|(left, _)| left.div_ceil(1_000));
+    let (badge, text, other_keys) = match left {
+        Some(left) => (
+            "auto",
+            format!(" continues in {left} s"),
+            "   Space: now   A: autoplay off",
+        ),
+        None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),
+    };
+    prompt_line(badge, &text, if width >= 50 { other_keys } else { "" }, theme)
+}
+
+/// What is waited for as a badge, what it does, and other keys.
+fn prompt_line(badge: &str, text: &str, other_keys: &'static str, theme: &Theme) -> Line<'static> {
+    line![
+        widgets::badge(badge, theme.badge_good),
+        span!(theme.key; "{text}"),
+        Span::styled(other_keys, theme.dim)
+    ]
+}

@@ -1,0 +1,199 @@
+//! The SQL that the lesson has run for its text, and what each server answered.
+
+use ratatui::macros::span;
+use ratatui::text::{Line, Span};
+use replab_model::cluster::nodes::sql_result::summarize_result;
+use replab_model::lessons::script::Script;
+use replab_model::{Model, NodeName};
+
+use crate::text::prose::{self, collapse_whitespace};
+use crate::theme::Theme;
+
+/// A statement, and its answer from each server that was asked.
+#[derive(PartialEq)]
+struct StatementRow<'a> {
+    statement: &'a str,
+    answers: Vec<NodeResult<'a>>,
+}
+
+#[derive(PartialEq)]
+struct NodeResult<'a> {
+    node: &'a NodeName,
+    text: String,
+    is_error: bool,
+    /// Whether it has rows; else it only says that the statement was carried out.
+    has_rows: bool,
+}
+
+/// SQL that ran for a text, for readers elsewhere than on the screen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExecutedSql {
+    pub statement: String,
+    /// Who answered, with what, and whether it is an error.
+    pub answers: Vec<(String, String, bool)>,
+}
+
+pub(super) fn executed_statements(script: &Script, model: Model) -> Vec<ExecutedSql> {
+    let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
+    let to_executed = |row: StatementRow| ExecutedSql {
+        statement: row.statement.trim().into(),
+        answers: row.answers.iter().map(answer).collect(),
+    };
+    statement_rows(script, model).into_iter().map(to_executed).collect()
+}
+
+/// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset
+/// has dropped are left out.
+fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
+    let mut rows: Vec<StatementRow<'a>> = Vec::new();
+    for executed in script.statements_before_shown_text() {
+        let node = &executed.sql.node;
+        let statement = executed.sql.text.as_str();
+        let answer = match model.shared.sql_results.get(&executed.op) {
+            Some(result) => {
+                let is_empty = result.error.is_none() && !result.columns.is_empty() && result.rows.is_empty();
+                let text = if is_empty {
+                    "no rows".to_owned()
+                } else {
+                    collapse_whitespace(&summarize_result(result))
+                };
+
+                NodeResult {
+                    node,
+                    text,
+                    is_error: result.error.is_some(),
+                    has_rows: !result.columns.is_empty(),
+                }
+            }
+            None if model.shared.ops.contains_key(&executed.op) => NodeResult {
+                node,
+                text: "no answer yet".to_owned(),
+                is_error: false,
+                has_rows: true,
+            },
+            None => continue,
+        };
+
+        if let Some(last) = rows.last_mut()
+            && last.statement == statement
+            && last.answers.iter().all(|earlier| earlier.node != node)
+        {
+            last.answers.push(answer);
+        } else {
+            let row = StatementRow {
+                statement,
+                answers: vec![answer],
+            };
+            rows.retain(|earlier| *earlier != row);
+            rows.push(row);
+        }
+    }
+    rows
+}
+
+/// The statements with their answers, in at most `max_lines`. When space is short, statements are clipped before
+/// their answers, and statements without rows are the first to be left out.
+pub(super) fn statement_lines(
+    script: &Script,
+    model: Model,
+    (width, max_lines): (usize, usize),
+    theme: &Theme,
+) -> Vec<Line<'static>> {
+    let mut rows = statement_rows(script, model);
+    let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.full_lines(width, theme)).collect();
+    if whole.len() <= max_lines {
+        return whole;
+    }
+
+    while rows.len() > max_lines {
+        let bare = rows
+            .iter()
+            .position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
+        rows.remove(bare.unwrap_or(0));
+    }
+
+    rows.iter().map(|row| row.clipped_line(width, theme)).collect()
+}
+
+impl StatementRow<'_> {
+    /// The spans before the statement and those after it. The name of a single server stands before the statement;
+    /// those of several stand before their answers.
+    fn statement_and_answer_spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
+        let mut before = Vec::new();
+        let mut after = vec![Span::styled("→ ", theme.dim)];
+        for (n, answer) in self.answers.iter().enumerate() {
+            if n > 0 {
+                after.push(Span::raw("   "));
+            }
+
+            let name = span!(theme.key; "{}: ", answer.node);
+            if self.answers.len() == 1 {
+                before.push(name);
+            } else {
+                after.push(name);
+            }
+
+            // A function that returns void gives an empty value.
+            let text = if answer.text.is_empty() {
+                "(empty)".to_owned()
+            } else {
+                answer.text.clone()
+            };
+            let style = if answer.is_error { theme.warn } else { theme.strong };
+            after.push(Span::styled(text, style));
+        }
+        (before, after)
+    }
+
+    /// In one line, or with the answer on a line of its own.
+    fn full_lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+        let (mut all, after) = self.statement_and_answer_spans(theme);
+        all.push(Span::styled(collapse_whitespace(self.statement), theme.code));
+        if prose::width_of(&all) + prose::width_of(&after) < width {
+            all.push(Span::raw(" "));
+            all.extend(after);
+            return vec![Line::from(all)];
+        }
+
+        let below: Vec<Span<'_>> = std::iter::once(Span::raw("  ")).chain(after).collect();
+        let mut lines = prose::wrap_spans(&all, width, 4);
+        lines.extend(prose::wrap_spans(&below, width, 4));
+        lines
+    }
+
+    /// In one line, cut short. Of an error the code is enough.
+    fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
+        let (mut all, after) = self.statement_and_answer_spans(theme);
+        let taken = prose::width_of(&all) + prose::width_of(&after);
+        let min_statement_width = if self.answers.iter().any(|answer| answer.is_error) {
+            width / 2
+        } else {
+            width / 5
+        };
+        let statement_width = width.saturating_sub(taken + 1).max(min_statement_width);
+
+        let statement = prose::clip(&collapse_whitespace(self.statement), statement_width);
+        all.push(Span::styled(statement + " ", theme.code));
+        all.extend(after);
+        let mut line = Line::from(all);
+        if line.width() > width {
+            prose::end_in_ellipsis(&mut line, width);
+        }
+        line
+    }
+}
+
+/// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
+pub(crate) fn to_copy(model: Model) -> Option<String> {
+    let rows = statement_rows(model.shared.script.as_ref()?, model);
+    if rows.is_empty() {
+        return None;
+    }
+
+    let with_comment = |row: &StatementRow<'_>| {
+        let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
+        let statement = row.statement.trim_end_matches([';', ' ', '\n']);
+        format!("-- on {}\n{statement};", nodes.join(", "))
+    };
+    Some(rows.iter().map(with_comment).collect::<Vec<_>>().join("\n"))
+}

@@ -1,0 +1,87 @@
+//! What the lesson says now, in markdown.
+
+use std::borrow::Cow;
+
+use replab_model::Model;
+use replab_model::cluster::replication::sync_rule::UNKNOWN_STANDBY;
+use replab_model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
+
+/// One of the lab's sentences, without what would give away a lesson's answer. While the lesson asks a question, it
+/// doesn't say what will happen next. While the cause of an incident is to be found, and no hint was taken, it doesn't
+/// name that cause.
+pub(crate) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
+    match &model.shared.script {
+        Some(script) if script.is_awaiting_answer() => without_predictions(text).into(),
+        Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
+            let sentences = text
+                .split_inclusive(". ")
+                .filter(|sentence| !sentence.starts_with(UNKNOWN_STANDBY));
+            sentences.collect::<String>().trim_end().to_owned().into()
+        }
+        _ => text.into(),
+    }
+}
+
+/// The choices of the present text, if it is a question, each with its digit.
+pub(crate) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
+    let choices = current_question(script).map_or(&[][..], |question| &question.choices);
+    (1..).zip(choices)
+}
+
+/// The present text, if it is a question.
+pub(super) fn current_question(script: &Script) -> Option<&QuizQuestion> {
+    script.question_at_step(script.displayed_text_index()?)
+}
+
+/// The present text with its choices, in markdown.
+pub(crate) fn text(script: &Script) -> String {
+    let choices: String = choices(script)
+        .map(|(digit, choice)| format!("\n{digit}. {choice}"))
+        .collect();
+    let gap = if choices.is_empty() { "" } else { "\n" };
+    format!("{}{gap}{choices}", current_narration(script))
+}
+
+/// The text that is read now, or was read last, with the hints taken.
+pub(super) fn current_narration(script: &Script) -> String {
+    let Some(step) = script.displayed_text_step() else {
+        return script.summary.clone();
+    };
+
+    let mut text = step_markdown(script, &step.kind);
+    if script.reread.is_none()
+        && let Some(current) = script.current_step()
+    {
+        for hint in current.hints.iter().take(script.hints) {
+            text += &format!("\n\n{}", as_hint(hint));
+        }
+    }
+    text
+}
+
+pub(super) fn as_hint(hint: &str) -> String {
+    format!("*Hint:* {hint}")
+}
+
+fn step_markdown(script: &Script, kind: &StepKind) -> String {
+    match kind {
+        StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
+        StepKind::Ask(question) => question.text.clone(),
+        StepKind::Reveal(question_step) => {
+            let Some(question) = script.question_at_step(*question_step) else {
+                return String::new();
+            };
+
+            let right = question.correct_choice();
+            let verdict = match script.answers.get(question_step) {
+                Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
+                Some(_) => format!("✖ Not quite. The answer is: **{right}**"),
+                None => format!("**{right}**"),
+            };
+
+            // The question isn't repeated: it was just answered, and Backspace shows it.
+            format!("{verdict}\n\n{}", question.why)
+        }
+        _ => String::new(),
+    }
+}

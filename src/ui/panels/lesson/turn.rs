@@ -1,0 +1,160 @@
+//! "Your turn": what to press or to type, and the same with real commands.
+
+use ratatui::text::{Line, Span};
+use replab_model::cluster::command::{Command, ShellLine};
+use replab_model::commands::admit::check_admission;
+use replab_model::lessons::script::{Script, Step};
+use replab_model::{Model, NodeName};
+
+use crate::input::bindings::instructions::instructions_for;
+use crate::panels::lesson::next::badged_lines;
+use crate::panels::shell::NEXT_SHELL_KEY;
+use crate::text::{command_lines, metrics, prose};
+use crate::view::View;
+use crate::widgets;
+
+/// Outside the shell, real commands that take more lines than this are only announced.
+const BY_HAND_LINES_MAX: usize = 2;
+
+/// Empty unless it is the learner's turn.
+pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+    if !script.is_learners_turn() {
+        return Vec::new();
+    }
+
+    let turn = Turn {
+        script,
+        model,
+        width,
+        view,
+    };
+    let commands = script.current_step().map_or(&[][..], Step::commands);
+    let is_typed = commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some());
+    if is_typed {
+        return turn.typed_commands(commands);
+    }
+
+    let Some(wanted) = script.expected_command() else {
+        return Vec::new();
+    };
+
+    match script.turn_by_hand(model) {
+        Some(by_hand) if view.focused_shell().is_some() => {
+            let commands: Vec<Command> = by_hand.lines.into_iter().map(Command::from).collect();
+            turn.typed_commands(&commands)
+        }
+        Some(by_hand) => [turn.lab_command(wanted), turn.by_hand(&by_hand.lines)].concat(),
+        None => [turn.lab_command(wanted), turn.example(wanted)].concat(),
+    }
+}
+
+struct Turn<'a> {
+    script: &'a Script,
+    model: Model<'a>,
+    width: usize,
+    view: &'a View,
+}
+
+impl Turn<'_> {
+    fn instruction(&self, text: &str) -> Vec<Line<'static>> {
+        let theme = &self.view.theme;
+        let badge = widgets::badge("Your turn", theme.badge_good);
+        badged_lines(badge, &format!(" {text}"), self.width, theme)
+    }
+
+    fn labelled(&self, label: &'static str, text: &str) -> Vec<Line<'static>> {
+        let theme = &self.view.theme;
+        badged_lines(Span::styled(label, theme.strong), text, self.width, theme)
+    }
+
+    /// What Space does now.
+    fn alternative(&self) -> String {
+        match &self.script.interfering_command {
+            Some(command) => format!("Or `Space` resets the lab to before `{command}`"),
+            None => "Space: the lab does it".to_owned(),
+        }
+    }
+
+    fn lab_command(&self, wanted: &Command) -> Vec<Line<'static>> {
+        let mut how = instructions_for(wanted, self.model, self.view);
+        if self.view.focused_shell().is_some() {
+            return self.instruction(&format!("leave the shell with `Ctrl-]`, then {how}"));
+        }
+
+        if self.script.interfering_command.is_some()
+            && !wanted.targets_other_group(self.model)
+            && let Err(why_not) = check_admission(self.model, wanted)
+        {
+            how = why_not;
+        }
+
+        self.instruction(&format!("{how}. {}", self.alternative()))
+    }
+
+    fn by_hand(&self, commands: &[ShellLine]) -> Vec<Line<'static>> {
+        const LABEL: &str = " By hand ";
+        let theme = &self.view.theme;
+        if let [command] = commands {
+            let lines = command_lines::render(Span::styled(LABEL, theme.strong), command, self.width, theme);
+            if lines.len() <= BY_HAND_LINES_MAX {
+                return lines;
+            }
+        }
+
+        let count = metrics::plural(commands.len(), "command");
+        self.labelled(LABEL, &format!("`$` opens a shell, and shows the {count}"))
+    }
+
+    /// An example of the real command, for a step that the lab's shells can't do, or that the lesson wouldn't notice
+    /// there.
+    fn example(&self, wanted: &Command) -> Vec<Line<'static>> {
+        // The instructions for SQL have the statement already.
+        if wanted.sql().is_some() || self.view.focused_shell().is_some() {
+            return Vec::new();
+        }
+
+        let last_shell_line = || {
+            let line = wanted.by_hand(self.model)?.lines.pop()?;
+            Some(format!("on {}: `{}`", line.node, line.script))
+        };
+        match wanted.example(self.model).or_else(last_shell_line) {
+            Some(text) => self.labelled(" Example only ", &text),
+            None => Vec::new(),
+        }
+    }
+
+    /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.
+    fn typed_commands(&self, commands: &[Command]) -> Vec<Line<'static>> {
+        let theme = &self.view.theme;
+        let mut lines = self.instruction(&self.where_to_type(&self.script.shells_of_step(self.model)));
+        for command in commands {
+            lines.extend(match command.shell_line() {
+                Some(line) => command_lines::render(Span::raw(""), &line, self.width, theme),
+                None => {
+                    let spans = [
+                        Span::styled(":", theme.dim),
+                        Span::styled(command.to_string(), theme.key),
+                    ];
+                    prose::wrap_spans(&spans, self.width, 4)
+                }
+            });
+        }
+        lines
+    }
+
+    fn where_to_type(&self, nodes: &[NodeName]) -> String {
+        match (self.view.focused_shell(), nodes.first()) {
+            (None, None) => format!("type this. {}", self.alternative()),
+            (None, Some(node)) => format!("press `$` for the shell on {node}, and type. {}", self.alternative()),
+            (Some(_), None) => "leave the shell with `Ctrl-]`, then type this".to_owned(),
+            (Some(shell), Some(node)) if !nodes.contains(&shell.node) => {
+                format!(
+                    "this is {}'s shell: press `{NEXT_SHELL_KEY}` for the one on {node}, and type",
+                    shell.node
+                )
+            }
+            (Some(_), Some(_)) if nodes.len() > 1 => format!("type this; `{NEXT_SHELL_KEY}` goes to the next shell"),
+            (Some(_), Some(_)) => "type this in the shell".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Read staleness for each server that clients read from: how many reads were stale, by how much, and how soon a write
+//! is visible.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
+use ratatui::text::{Line, Span};
+use replab_model::cluster::work::readers::{ReadStats, Readers};
+use replab_model::{Model, Node, NodeName};
+
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::widgets;
+
+const WINDOW_US: u64 = 60_000_000;
+
+/// Bars by their height in eighths of a line.
+const EIGHTHS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
+
+pub(crate) fn title(model: Model) -> String {
+    let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);
+    format!("Reads · {}", metrics::plural(clients as usize, "client"))
+}
+
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    let theme = &view.theme;
+    let Some(plan) = &model.readers.plan else {
+        return widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
+    };
+
+    let inner = widgets::inset_horizontally(inner, 1);
+    let width = usize::from(inner.width);
+    let servers: Vec<&str> = model.readers.targets.nodes.iter().map(NodeName::as_str).collect();
+    let from = if servers.is_empty() {
+        "(no server answers)".to_owned()
+    } else {
+        format!("from {}", servers.join(", "))
+    };
+
+    let latency = model
+        .readers
+        .pulse
+        .p50_us
+        .map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
+
+    let head = [
+        Span::styled(metrics::format_rate(model.readers.reads_per_second()), theme.strong),
+        span!(theme.dim; " {from} ({}){latency}", plan.route),
+    ];
+    let mut top = prose::wrap_spans(&head, width, 0);
+    if let Some(why) = &model.readers.pulse.last_error {
+        let is_starting = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
+        let text = match model.nodes.iter().find(is_starting) {
+            Some(node) => format!("▲ {} is starting", node.name),
+            None => format!("▲ {why}"),
+        };
+        top.push(prose::clipped_line(&text, theme.warn, width));
+    }
+
+    let rest = widgets::lines(buf, inner, top);
+    let rest = draw_server_table(buf, rest, model, view);
+    let chart = stale_reads_chart(&model.readers, model.shared.now.0, width, theme);
+    widgets::line(buf, rest, chart);
+}
+
+/// The last column is left out in a narrow panel.
+const WIDTHS: [u16; 7] = [5, 7, 5, 5, 7, 5, 12];
+const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% see it"];
+
+/// A row for each server below the heads of the columns; returns the area below them.
+fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
+    let theme = &view.theme;
+    let nodes = &model.readers.nodes;
+    let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
+    let heads = HEADS.map(|head| Span::styled(head, theme.dim));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, heads));
+
+    let body = widgets::skip_top_rows(area, 1);
+    let first = view
+        .scroll_offset(Panel::Reads)
+        .min(nodes.len().saturating_sub(body.height.into()));
+
+    for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
+        let spans = server_row_spans(name, tally, theme);
+        widgets::draw_row(buf, row, &widgets::table_row_cells(widths, 1, spans));
+    }
+
+    widgets::skip_top_rows(body, nodes.len() as u16)
+}
+
+fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {
+    let dash = || "–".to_owned();
+    let stale = if tally.stale > 0 { theme.warn } else { theme.dim };
+    let back = if tally.went_back_in_time > 0 {
+        theme.bad
+    } else {
+        theme.dim
+    };
+    let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
+    let format_delay = |us| {
+        if us == 0 {
+            "at once".to_owned()
+        } else {
+            format!("in ≤{}", metrics::format_micros(us))
+        }
+    };
+
+    [
+        Span::styled(name.as_str(), theme.strong),
+        Span::raw(metrics::format_count(tally.reads)),
+        Span::styled(tally.stale_percent().map_or_else(dash, format_percent), stale),
+        Span::styled(if_stale(metrics::format_count(tally.max_missing_writes)), stale),
+        Span::styled(if_stale(metrics::format_micros(tally.oldest_us)), stale),
+        Span::styled(metrics::format_count(tally.went_back_in_time), back),
+        Span::raw(tally.visibility_delay_us(99).map_or_else(dash, format_delay)),
+    ]
+}
+
+/// "0.4%"; 0% and 100% only where that is exact.
+fn format_percent(share: f64) -> String {
+    match share {
+        0.0 => "0%".to_owned(),
+        ..0.1 => "<0.1%".to_owned(),
+        ..9.95 => format!("{share:.1}%"),
+        ..100.0 => format!("{:.0}%", share.min(99.0)),
+        _ => "100%".to_owned(),
+    }
+}
+
+/// The share of stale reads over the last minute: a full bar means that all were stale.
+fn stale_reads_chart(readers: &Readers, now_us: u64, width: usize, theme: &Theme) -> Line<'static> {
+    const WORD: &str = "stale, last minute ";
+    let columns = width.saturating_sub(WORD.len());
+    if columns < 10 {
+        return Line::default();
+    }
+
+    let mut sums = vec![(0_u64, 0_u64); columns];
+    for (at, reads, stale) in &readers.recent {
+        let age = now_us.saturating_sub(at.0).min(WINDOW_US);
+        let column = columns - 1 - (age as usize * (columns - 1) / WINDOW_US as usize);
+        let (reads_sum, stale_sum) = &mut sums[column];
+        *reads_sum += reads;
+        *stale_sum += stale;
+    }
+
+    let height = |(reads, stale): &(u64, u64)| {
+        if *reads == 0 {
+            0
+        } else {
+            (stale * 8).div_ceil(*reads).min(8) as usize
+        }
+    };
+    let bars: String = sums.iter().map(|sum| EIGHTHS[height(sum)]).collect();
+    line![Span::styled(WORD, theme.dim), Span::styled(bars, theme.warn)]
+}

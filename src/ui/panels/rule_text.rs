@@ -1,0 +1,51 @@
+//! The synchronous rule in plain words; where two primaries run, that comes first.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use ratatui::text::Line;
+use replab_model::{Model, NodeName};
+
+use crate::panels::lesson::text::without_answer;
+use crate::text::prose;
+use crate::view::{Panel, View};
+use crate::widgets;
+
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let title = model
+        .group_name
+        .as_ref()
+        .map_or("In words".to_owned(), |group| format!("Rule of {group}"));
+    let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Words, &view.theme);
+
+    let beat = if model.heartbeat {
+        "heartbeat every 100 ms"
+    } else {
+        "heartbeat off"
+    };
+    let level = format!("synchronous_commit {}", model.writer.plan.level);
+    let note = if area.width >= 64 {
+        format!("{beat} · {level}")
+    } else {
+        level
+    };
+    widgets::draw_top_corner_note(buf, area, Line::styled(note, view.theme.dim));
+
+    let inner = if inner.width > 40 {
+        widgets::inset_horizontally(inner, 1)
+    } else {
+        inner
+    };
+    let words = model.describe_commit_wait();
+    let wrapped = prose::wrap(&without_answer(model, &words), Style::new(), usize::from(inner.width));
+    widgets::draw_scrolled_text(buf, inner, wrapped, view.scroll_offset(Panel::Words));
+}
+
+/// The server that the clients write to, if it must be named because there is another primary.
+pub(crate) fn serving_primary_if_ambiguous(model: Model<'_>) -> Option<&NodeName> {
+    if model.has_other_primary() {
+        model.group.write_target_name()
+    } else {
+        None
+    }
+}

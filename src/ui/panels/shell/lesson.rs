@@ -1,0 +1,137 @@
+//! How the shell pane and a lesson share the keys: which shell is the next, and which keys the lesson takes from an
+//! empty prompt.
+
+use replab_model::lessons::script::{Script, StepProgress};
+use replab_model::{Model, NodeName};
+
+use crate::panels::shell::ShellScreen;
+use crate::view::{Panel, View};
+
+/// The key that a lesson waits for. It gets that key from a shell whose prompt is empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExpectedKey {
+    /// No lesson is playing.
+    #[default]
+    NoLesson,
+    None,
+    Space,
+    Digit,
+}
+
+impl ExpectedKey {
+    /// During the learner's turn, Space isn't expected: it would let the lab do the work when the learner only types a
+    /// blank before a command.
+    fn of(script: &Script, model: Model) -> Self {
+        let now = model.shared.now;
+        let continues = matches!(script.progress, StepProgress::Reading(_))
+            || script.goal.is_already_reached
+            || script.reread.is_some()
+            || script.suspending_command(now).is_some();
+        if script.shown_mistake(now).is_some() || (continues && !script.is_over()) {
+            Self::Space
+        } else if script.is_awaiting_answer() {
+            Self::Digit
+        } else {
+            Self::None
+        }
+    }
+}
+
+impl ShellScreen {
+    /// Whether the shell or psql waits for a command, and nothing of one is typed yet.
+    pub fn is_at_empty_prompt(&self) -> bool {
+        let terminal = self.terminal();
+        if self.has_unanswered_input || self.ended.is_some() || terminal.alternate_screen() || terminal.scrollback() > 0
+        {
+            return false;
+        }
+
+        let (row, column) = terminal.cursor_position();
+        let line = terminal.rows(0, terminal.size().1).nth(row.into()).unwrap_or_default();
+        let prompt = line.trim_end();
+        let is_psql = !prompt.contains(' ') && (prompt.ends_with("=#") || prompt.ends_with("=>"));
+        let is_shell = prompt == format!("{}$", self.node);
+        (is_psql || is_shell) && usize::from(column) == prompt.len() + 1
+    }
+}
+
+impl View {
+    /// Notes which key the lesson waits for, and closes the shells that have ended when the lesson moves on. Called
+    /// before each frame.
+    pub(crate) fn sync_shell_with_lesson(&mut self, model: Model, is_new_text: bool) {
+        let Some(script) = &model.shared.script else {
+            self.shell.expected_key = ExpectedKey::NoLesson;
+            return;
+        };
+
+        self.shell.expected_key = ExpectedKey::of(script, model);
+        if is_new_text {
+            self.shell.is_used_since_text = false;
+        }
+
+        if is_new_text || script.jump.is_some() {
+            let ended = self.shell.screens.iter().filter(|screen| screen.ended.is_some());
+            for node in ended.map(|screen| screen.node.clone()).collect::<Vec<_>>() {
+                self.close_shell(&node);
+            }
+        }
+    }
+
+    /// Whether the learner works in the shell, or is about to.
+    pub(crate) fn is_shell_in_use(&self, model: Model) -> bool {
+        if self.focus != Panel::Shell {
+            return false;
+        }
+        let Some(shell) = self.shown_shell() else { return false };
+        let has_work = |script: &Script| script.has_open_task() || !script.shells_of_step(model).is_empty();
+        self.shell.is_used_since_text
+            || shell.terminal().alternate_screen()
+            || model.shared.script.as_ref().is_none_or(has_work)
+    }
+
+    /// The node whose shell `$` opens: that of the lesson's step, unless the user has selected another. From within a
+    /// shell, it is the next shell's node.
+    pub(super) fn node_for_shell(&self, model: Model) -> Option<NodeName> {
+        if let Some(shell) = self.focused_shell() {
+            return node_after(&shell.node, model);
+        }
+
+        let of_step = model
+            .shared
+            .script
+            .as_ref()
+            .and_then(|script| script.shells_of_step(model).into_iter().next());
+
+        match of_step {
+            Some(node) if !self.is_node_chosen => Some(node),
+            _ => self.selected_node(model).map(|node| node.name.clone()),
+        }
+    }
+}
+
+/// The next shell that the lesson's step needs; else that of the next node.
+pub(super) fn node_after(current: &NodeName, model: Model) -> Option<NodeName> {
+    let mut nodes = model.shared.script.as_ref()?.shells_of_step(model);
+    if nodes.iter().all(|node| node == current) {
+        nodes = model
+            .node_names()
+            .chain(model.shared.primaries.values())
+            .cloned()
+            .collect();
+    }
+
+    // The search starts at the current node, and wraps around.
+    let position = nodes.iter().position(|node| node == current).unwrap_or(0);
+    nodes.rotate_left(position);
+    nodes.into_iter().find(|node| node != current)
+}
+
+/// The node whose shell the lesson's step needs, if this isn't one of them.
+pub(super) fn needed_instead_of(current: &NodeName, model: Model) -> Option<NodeName> {
+    let nodes = model.shared.script.as_ref()?.shells_of_step(model);
+    if nodes.contains(current) {
+        None
+    } else {
+        nodes.into_iter().next()
+    }
+}

@@ -1,0 +1,140 @@
+//! Subscriptions between groups: how one is drawn, and the table of them all.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::span;
+use ratatui::style::Style;
+use ratatui::text::Span;
+use replab_model::cluster::network::links::LinkEnd;
+use replab_model::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use replab_model::{Model, Shared};
+
+use crate::text::metrics;
+use crate::theme::Theme;
+use crate::widgets;
+use crate::widgets::rows::{self, Mentions};
+
+/// From these widths on there are more columns, or wider ones.
+const EXTRA_WIDE: u16 = 78;
+const WIDE: u16 = 70;
+const NARROW: u16 = 44;
+
+/// `verify` counts missing rows. After this time the count is stale: it is shown with its timestamp, or hidden.
+const LIVE_MS: u64 = 5_000;
+
+/// How a subscription is drawn.
+pub(crate) struct SubscriptionArrow {
+    pub word: String,
+    /// The character of its line.
+    pub line: &'static str,
+    /// Its head where it points to the right.
+    pub right_head: &'static str,
+    /// Its head where it points to the left.
+    pub left_head: &'static str,
+    pub style: Style,
+    /// Whether writes arrive, as far as is known.
+    pub is_healthy: bool,
+}
+
+impl SubscriptionArrow {
+    /// A subscription as it is now.
+    pub fn of(shared: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
+        let cut = shared.links.is_cut(
+            &LinkEnd::Node(subscription.publisher.clone()),
+            &LinkEnd::Node(subscription.subscriber.clone()),
+        );
+        let (line, [right_head, left_head], style) = match subscription.state {
+            _ if cut => ("━", ["╳"; 2], theme.bad),
+            State::Streaming => ("━", ["▶", "◀"], theme.good),
+            State::Copying => ("━", ["▷", "◁"], theme.good),
+            State::Failing => ("━", ["✖"; 2], theme.bad),
+            State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
+            State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
+        };
+
+        let word = match (subscription.state, subscription.age_us) {
+            _ if cut => "cut".to_owned(),
+            _ if subscription.waits_for_publisher() => format!("{} is down", subscription.publisher),
+            (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
+            (state, _) => state.word().to_owned(),
+        };
+
+        Self {
+            word,
+            line,
+            right_head,
+            left_head,
+            style,
+            is_healthy: subscription.state.is_healthy() && !cut,
+        }
+    }
+}
+
+/// The lines of the table with its heading; 0 without subscriptions.
+pub(crate) fn table_height(model: Model) -> u16 {
+    let rows = model.shared.drawn_subscriptions().count() as u16;
+    if rows > 0 { rows + 1 } else { 0 }
+}
+
+/// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
+pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+    let widths = match area.width {
+        EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
+        WIDE.. => [9, 11, 7, 8, 7, 7, 15],
+        NARROW.. => [9, 11, 7, 7, 6, 0, 0],
+        39.. => [9, 12, 7, 8, 0, 0, 0],
+        _ => [6, 12, 7, 8, 0, 0, 0],
+    };
+
+    let missing = if area.width >= EXTRA_WIDE {
+        "not arrived"
+    } else {
+        "missing"
+    };
+    let direction = if area.width < NARROW { "link" } else { "from → to" };
+    let heads = [
+        direction,
+        "state",
+        "newest",
+        missing,
+        "errors",
+        "no row",
+        "origin differs",
+    ];
+    let heads = heads.map(|head| Span::styled(head, theme.dim));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, 2, heads));
+
+    // Those of the group shown come first.
+    let mut all: Vec<&SubscriptionStatus> = model.shared.drawn_subscriptions().collect();
+    let is_in_shown_group = |name| Some(name) == model.group_name.as_ref();
+    all.sort_by_key(|&subscription| !is_in_shown_group(&subscription.from) && !is_in_shown_group(&subscription.to));
+
+    let mentions = Mentions::in_current_lesson(model);
+    let is_mentioned = |subscription: &&SubscriptionStatus| {
+        mentions.contains(subscription.from.as_str()) && mentions.contains(subscription.to.as_str())
+    };
+
+    let body = widgets::skip_top_rows(area, 1);
+    for (subscription, row) in rows::lay_out_visible_items(buf, body, &all, (1, 0), is_mentioned, theme) {
+        let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
+        let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
+        let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
+        let texts = [
+            span!("{} → {}", subscription.from, subscription.to),
+            Span::styled(arrow.word, arrow.style),
+            subscription
+                .age_us
+                .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
+            match subscription.missing {
+                Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
+                Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.format_elapsed()),
+                _ => Span::raw("?"),
+            },
+            marked(subscription.errors, theme.bad),
+            counted(subscription.no_row, theme.warn),
+            // No warning: a client that has seen a row may change it, whichever server wrote it last.
+            counted(subscription.origin_differs, Style::new()),
+        ];
+        widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, 2, texts));
+    }
+}

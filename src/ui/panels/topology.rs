@@ -1,0 +1,153 @@
+//! The cluster panel: nodes, their upstreams, and the links between them. This file chooses the drawing that fits, and
+//! finds a node in it.
+//!
+//! `tree`, `card`, `links` and `forks` say what is shown. Each of the other modules is one kind of drawing.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::text::Line;
+use replab_model::{Lab, NodeName};
+
+use crate::panels::topology::forks::describe_timeline_history;
+use crate::panels::topology::tree::NodeTree;
+use crate::text::{metrics, prose};
+use crate::view::{Panel, View};
+use crate::widgets;
+
+mod card;
+mod forks;
+mod graph;
+mod links;
+mod list;
+mod matrix;
+mod mesh;
+mod ring;
+mod side;
+mod strip;
+mod tree;
+
+pub(crate) use tree::upstream;
+
+pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+    if area.height == 1 {
+        return strip::render(buf, area, lab, view);
+    }
+
+    let inner = widgets::draw_panel_frame(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
+    let count = metrics::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
+    if lab.group_count() > 1 {
+        let text = format!("{}, {count}", metrics::plural(lab.group_count(), "group"));
+        widgets::draw_top_corner_note(buf, area, Line::styled(text, view.theme.dim));
+        let is_drawing = mesh::render(buf, inner, lab, view);
+        if !is_drawing {
+            widgets::draw_bottom_corner_note(buf, area, Line::styled("too small to draw them", view.theme.dim));
+        }
+        return;
+    }
+
+    let tree = NodeTree::of(lab.first_group());
+    let history_width = widgets::max_corner_note_width(area).saturating_sub(prose::width(&count));
+    let header = describe_timeline_history(tree.model, history_width);
+    widgets::draw_top_corner_note(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
+
+    match Drawing::of(&tree, inner) {
+        Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &header),
+        Drawing::Side(boxes) => {
+            // Its boxes have no line for where a timeline forked off, but the lower frame is free.
+            let below = if header.is_empty() {
+                describe_timeline_history(tree.model, usize::from(inner.width) - 3)
+            } else {
+                String::new()
+            };
+            if let Some(text) = below.strip_suffix(" · ") {
+                widgets::draw_bottom_corner_note(buf, area, Line::styled(text, view.theme.dim));
+            }
+
+            side::render(buf, inner, &tree, &boxes, view, &(header + &below));
+        }
+        Drawing::List => list::render(buf, inner, &tree, view, &header),
+    }
+}
+
+/// How the nodes of one group are drawn; boxes are in the order of the tree.
+enum Drawing {
+    Upright(Vec<Rect>),
+    Side(Vec<Rect>),
+    List,
+}
+
+impl Drawing {
+    fn of(tree: &NodeTree, inner: Rect) -> Self {
+        let side = || side::layout(tree, inner).map(Self::Side);
+        let upright = || graph::layout(tree, inner).map(Self::Upright);
+        // A narrow panel keeps its kind of drawing when a lesson's text gives it more lines or fewer.
+        let drawn = if inner.width < graph::PAIR_WIDTH {
+            side().or_else(upright)
+        } else {
+            upright().or_else(side)
+        };
+        drawn.unwrap_or(Self::List)
+    }
+}
+
+/// The node drawn at this point of the panel, and the number of its group.
+pub(crate) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Option<(usize, NodeName)> {
+    let found = node_areas(area, lab, view)
+        .into_iter()
+        .rfind(|(.., at)| at.contains((x, y).into()));
+    found.map(|(group, name, _)| (group, name.clone()))
+}
+
+pub(crate) fn node_area(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
+    node_areas(area, lab, view)
+        .into_iter()
+        .find(|(_, found, _)| *found == name)
+        .map(|(.., at)| at)
+}
+
+/// Every node that is drawn, with the number of its group.
+fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
+    if area.height == 1 {
+        return strip::layout(area, lab, view)
+            .into_iter()
+            .map(|node| (node.group, node.name, node.area))
+            .collect();
+    }
+
+    let inner = widgets::inside_border(area);
+    let areas_in_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
+        let found = if boxes.is_empty() {
+            list::layout(&tree, area, view)
+        } else {
+            (0..).zip(boxes).collect()
+        };
+        found
+            .into_iter()
+            .map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
+    };
+
+    if lab.group_count() > 1 {
+        let parts = lab.iter().zip(mesh::layout(inner, lab, view).groups);
+        return parts
+            .flat_map(|(model, part)| areas_in_group(NodeTree::of(model), part.area, part.boxes))
+            .collect();
+    }
+
+    let tree = NodeTree::of(lab.first_group());
+    let boxes = match Drawing::of(&tree, inner) {
+        Drawing::Upright(boxes) | Drawing::Side(boxes) => boxes,
+        Drawing::List => Vec::new(),
+    };
+    areas_in_group(tree, inner, boxes).collect()
+}
+
+/// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
+pub(crate) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
+    let mut nodes = Vec::new();
+    for model in lab.iter() {
+        for branch in NodeTree::of(model).branches {
+            nodes.push((model.number, &branch.node.name));
+        }
+    }
+    nodes
+}

@@ -1,0 +1,211 @@
+//! What the drawings show of a node: its state, its position, and a note on what it is doing.
+
+use ratatui::style::Style;
+use replab_model::cluster::nodes::sample::{Role, Sample};
+use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::vocabulary::text::{count_with_noun, singular_or_plural};
+use replab_model::{Model, Node, NodeName};
+
+use crate::panels::topology::tree::NodeTree;
+use crate::panels::writes;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::widgets::node_badge::{self, NodeBadge};
+use crate::widgets::spinner_frame;
+
+/// A node's state with its `sync_state`, and a shorter form: "sync standby" and "sync", or "frozen, sync" and "frozen".
+pub(super) fn state_words(word: &str, sync: Option<&str>) -> [String; 2] {
+    match sync {
+        Some(sync) if word == "standby" => [format!("{sync} {word}"), sync.to_owned()],
+        Some(sync) => [format!("{word}, {sync}"), word.to_owned()],
+        None => [word.to_owned(), word.to_owned()],
+    }
+}
+
+/// What every drawing shows of a node.
+pub(super) struct NodeCard {
+    pub name: String,
+    pub badge: NodeBadge,
+    /// "sync" or "quorum" for a synchronous standby.
+    pub sync: Option<&'static str>,
+    pub lsn: String,
+    pub timeline: String,
+    /// " of s1": the node that started the timeline. Empty unless another timeline has the same number.
+    pub timeline_creator: String,
+    pub note: String,
+    /// Whether the node doesn't answer, so that its position is the one last seen.
+    is_stale: bool,
+    /// The style of its values: dimmed if they are stale.
+    pub value_style: Style,
+    /// Whether the note is about a subscription or a restore, which no other panel shows.
+    is_note_unique: bool,
+    /// The style of the note, if the values are stale, commits wait there, or a restored copy lacks writes.
+    pub warning: Option<Style>,
+}
+
+impl NodeCard {
+    pub fn of(tree: &NodeTree, branch_index: usize, theme: &Theme) -> Self {
+        let model = tree.model;
+        let node = tree.node(branch_index);
+        let standby = tree.standby_status(branch_index);
+        let sample = node.sample.as_ref();
+
+        // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be
+        // ahead of its primary.
+        let replayed_per_upstream = standby
+            .filter(|status| matches!(status.link, LinkStatus::Connected(_)))
+            .and_then(|status| status.stages[3]);
+        let sampled_position = |sample: &Sample| {
+            if sample.role == Role::Primary {
+                sample.wal
+            } else {
+                sample.replayed.unwrap_or(sample.wal)
+            }
+        };
+        let lsn = replayed_per_upstream.or_else(|| sample.map(sampled_position));
+
+        let waiting_commits = if model.write_target_name() == Some(&node.name) {
+            model.blocked_commits().len()
+        } else {
+            0
+        };
+
+        // A node that is named after its region needs no suffix.
+        let region_suffix = match model.shared.regions.region(&node.name) {
+            Some(region) if *region != node.name => format!(" ({region})"),
+            _ => String::new(),
+        };
+
+        let are_values_old = !node.is_responding() || model.shared.engine_down.is_some();
+        let lacks_writes = model.restored_writes(node).is_some_and(|writes| writes.missing > 0);
+        let warning = if lacks_writes {
+            Some(theme.bad)
+        } else if are_values_old || waiting_commits > 0 {
+            Some(theme.warn)
+        } else {
+            None
+        };
+
+        Self {
+            name: format!("{}{region_suffix}", node.name),
+            badge: node_badge::badge_for_node(model, node, theme),
+            sync: tree.sync_word(branch_index),
+            lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
+            timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
+            timeline_creator: model
+                .ambiguous_timeline_creator(node)
+                .map(|by| format!(" of {by}"))
+                .unwrap_or_default(),
+            note: node_card_note(model, node, standby, waiting_commits),
+            is_stale: !node.is_responding(),
+            is_note_unique: node.is_restored
+                || (model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name)),
+            value_style: if are_values_old { theme.dim } else { Style::new() },
+            warning,
+        }
+    }
+
+    /// What replaces the position in a box that has no line for the note: "last seen" with the position if it is stale,
+    /// or else a note that no other panel shows.
+    pub fn instead_of_position(&self, max_width: usize) -> Option<String> {
+        if self.is_note_unique && !self.is_stale {
+            return Some(prose::clip(&self.note, max_width));
+        }
+        if !self.is_stale || self.lsn.is_empty() {
+            return None;
+        }
+
+        let words = ["last seen", "last", "was"].into_iter();
+        prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
+    }
+}
+
+/// What the node is doing, after "diverged" if its history has left the primary's.
+fn node_card_note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waiting_commits: usize) -> String {
+    let text = describe_node_activity(model, node, standby, waiting_commits);
+
+    // The text says "forked" itself, or the node is shown as a second primary.
+    let is_divergence_shown = standby.is_some_and(|status| status.link == LinkStatus::Forked)
+        || model.rival_primaries().any(|rival| rival.name == node.name);
+    if is_divergence_shown || !model.has_diverged_from_primary(node) {
+        text
+    } else if text.is_empty() {
+        "diverged".to_owned()
+    } else {
+        format!("diverged · {text}")
+    }
+}
+
+fn describe_node_activity(
+    model: Model,
+    node: &Node,
+    standby: Option<&StandbyStatus>,
+    waiting_commits: usize,
+) -> String {
+    if let Some(phase) = &node.phase {
+        return format!("{} {phase}", spinner_frame(model.shared.now));
+    }
+    if node.sample.is_some()
+        && let Some(ms) = model.stale_sample_age_ms(node)
+    {
+        return format!("seen {} ago", metrics::format_elapsed(ms));
+    }
+
+    if node.is_restored {
+        return match model.restored_writes(node) {
+            Some(writes) if writes.missing > 0 => format!("lacks {}", count_with_noun(writes.missing, "write")),
+            Some(writes) => format!("has {}", count_with_noun(writes.present, "write")),
+            None => "restored copy".to_owned(),
+        };
+    }
+
+    let is_foreign = node
+        .sample
+        .as_ref()
+        .is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
+    let is_written_to = model.writer.writes_to(&node.name);
+    match (node.role(), standby) {
+        (Some(Role::Primary), _) if !is_written_to && let Some((row, state)) = model.worst_subscription(node) => {
+            let from = row.publisher.node.as_ref().map_or("?", NodeName::as_str);
+            format!("←{from} {state}")
+        }
+        (Some(Role::Standby), _) if node.upstream.is_none() && node.source().is_some() => {
+            let is_set = node.source().is_some_and(|source| !source.peer.address.is_empty());
+            if is_set { "upstream unknown" } else { "no upstream" }.to_owned()
+        }
+        (Some(Role::Primary), _) if is_foreign => "another cluster".to_owned(),
+        (Some(Role::Primary), _) if is_written_to => describe_write_load(model, waiting_commits),
+        (Some(Role::Standby), Some(status)) => describe_lag(status),
+        _ => String::new(),
+    }
+}
+
+/// The note of the primary that the clients write to: its rate, or the commits that wait.
+fn describe_write_load(model: Model, waiting_commits: usize) -> String {
+    match waiting_commits {
+        // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
+        0 if model.writer.plan.clients == 0 || (model.shared.has_external_clients && model.writer.plan.paused) => {
+            String::new()
+        }
+        // "0 writes/s" alone would not say why.
+        1.. if writes::commits_per_second(model) < 1.0 => {
+            metrics::plural(waiting_commits, "commit") + singular_or_plural(waiting_commits as u64, " waits", " wait")
+        }
+        _ => writes::describe_rate(model),
+    }
+}
+
+fn describe_lag(standby: &StandbyStatus) -> String {
+    if standby.from_archive {
+        return "from archive".to_owned();
+    }
+
+    match (&standby.link, standby.behind) {
+        (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
+        (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),
+        _ if standby.idle => "idle, up to date".to_owned(),
+        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", metrics::format_elapsed(*ms)),
+        (_, Some(bytes)) => format!("{} behind", metrics::format_bytes(bytes)),
+        _ => String::new(),
+    }
+}

@@ -1,0 +1,158 @@
+//! What the drawings show of a link: its state, its faults and its distance.
+
+use ratatui::style::Style;
+use replab_model::Model;
+use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind};
+use replab_model::cluster::replication::status::LinkStatus;
+
+use crate::panels::topology::tree::NodeTree;
+use crate::text::prose;
+use crate::theme::Theme;
+
+impl NodeTree<'_> {
+    /// Whether the link between the nodes with these two indices is cut.
+    pub fn is_link_cut(&self, one: usize, other: usize) -> bool {
+        self.model.is_link_cut(&self.node(one).name, &self.node(other).name)
+    }
+
+    /// The state of a node's link to its upstream.
+    pub fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
+        let model = self.model;
+        let node = self.node(branch_index);
+        let Some(standby) = self.standby_status(branch_index) else {
+            return StreamState::Gone;
+        };
+
+        match (&standby.link, &node.upstream) {
+            (_, Some(up)) if model.is_link_cut(up, &node.name) => StreamState::Cut,
+            (LinkStatus::Connected(_), _) => StreamState::Live {
+                is_busy: !standby.idle && model.writer.pulse.commits > 0,
+            },
+            (LinkStatus::LastKnown { .. }, _) => StreamState::Silent,
+            _ => StreamState::Gone,
+        }
+    }
+
+    /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
+    pub fn upstream_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+        let node = self.node(branch_index);
+        let upper_end = LinkEnd::Node(node.upstream.clone()?);
+        let lower_end = LinkEnd::Node(node.name.clone());
+        let is_used = matches!(self.upstream_stream_state(branch_index), StreamState::Live { .. });
+        link_annotation(self.model, &upper_end, &lower_end, width, is_used)
+    }
+
+    /// What is wrong between the clients and a node; else the distance, if they write to that node.
+    pub fn client_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+        let name = &self.node(branch_index).name;
+        let node_end = LinkEnd::Node(name.clone());
+        let is_used = self.model.writer.writes_to(name);
+        link_annotation(self.model, &LinkEnd::Client, &node_end, width, is_used)
+    }
+
+    /// The glyph and colour of the clients at a node. None unless they write to it or their link has a remark.
+    pub fn client_link_glyph(
+        &self,
+        branch_index: usize,
+        arrow: char,
+        has_remark: bool,
+        theme: &Theme,
+    ) -> Option<(char, Style)> {
+        let writer = &self.model.writer;
+        let name = &self.node(branch_index).name;
+        let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
+        if !has_remark && !is_served {
+            return None;
+        }
+
+        let node_end = LinkEnd::Node(name.clone());
+        if self.model.shared.links.is_cut(&LinkEnd::Client, &node_end) {
+            Some(('╳', theme.bad))
+        } else if has_remark {
+            Some((arrow, theme.warn))
+        } else {
+            Some((arrow, theme.good))
+        }
+    }
+}
+
+/// The state of a replication link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StreamState {
+    /// Connected. It is busy while more than the heartbeat is written.
+    Live {
+        is_busy: bool,
+    },
+    /// Connected as far as is known, but silent.
+    Silent,
+    /// Cut by a command.
+    Cut,
+    Gone,
+}
+
+impl StreamState {
+    pub fn is_busy(self) -> bool {
+        matches!(self, Self::Live { is_busy: true })
+    }
+
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Live { .. } | Self::Cut => "",
+            Self::Silent => "silent",
+            Self::Gone => "no link",
+        }
+    }
+
+    pub fn style(self, theme: &Theme) -> Style {
+        match self {
+            Self::Live { .. } => theme.good,
+            Self::Silent => theme.warn,
+            Self::Cut => theme.bad,
+            Self::Gone => theme.dim,
+        }
+    }
+}
+
+/// The faults of a link; without any, its distance if it `is_used`.
+fn link_annotation(
+    model: Model,
+    upper_end: &LinkEnd,
+    lower_end: &LinkEnd,
+    width: usize,
+    is_used: bool,
+) -> Option<String> {
+    let faults = describe_link_faults(model, upper_end, lower_end, width);
+    if !faults.is_empty() {
+        return Some(faults);
+    }
+    if !is_used {
+        return None;
+    }
+
+    let distance = model.shared.regions.distance_between(upper_end, lower_end)?;
+    Some(distance.to_string())
+}
+
+/// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it.
+/// With a cut, the others are shown only if all fit: they matter when the cut is healed.
+fn describe_link_faults(model: Model, upper_end: &LinkEnd, lower_end: &LinkEnd, max_width: usize) -> String {
+    let down = model.shared.links.direction_faults(upper_end, lower_end);
+    let up = model.shared.links.direction_faults(lower_end, upper_end);
+
+    let downward = down.active_faults_worst_first().map(|fault_kind| {
+        let arrow = if up.has(fault_kind) { "" } else { "↓" };
+        format!("{}{arrow}", fault_kind.badge_text())
+    });
+    let upward = up
+        .active_faults_worst_first()
+        .filter(|fault_kind| !down.has(*fault_kind))
+        .map(|fault_kind| format!("{}↑", fault_kind.badge_text()));
+    let text = downward.chain(upward).collect::<Vec<_>>().join(" + ");
+
+    let is_cut = down.has(LinkFaultKind::Cut) && up.has(LinkFaultKind::Cut);
+    if is_cut && prose::width(&text) > max_width {
+        "cut".to_owned()
+    } else {
+        text
+    }
+}

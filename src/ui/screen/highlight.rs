@@ -1,0 +1,104 @@
+//! What the lesson's text points at: framed in double lines and labelled, so that it shows without colour too. A label
+//! hides nothing.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use ratatui::text::Line;
+use replab_model::Lab;
+use replab_model::lessons::script::{HighlightTarget, Script};
+
+use crate::panels::topology;
+use crate::screen::layout::ScreenLayout;
+use crate::text::prose;
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::widgets;
+
+/// Characters of a frame, and the double line that replaces each of them.
+const DOUBLE: [(&str, &str); 8] = [
+    ("─━═", "═"),
+    ("│┃║", "║"),
+    ("╭┏╔", "╔"),
+    ("╮┓╗", "╗"),
+    ("╰┗╚", "╚"),
+    ("╯┛╝", "╝"),
+    ("├", "╠"),
+    ("┤", "╣"),
+];
+
+/// The areas on the screen that the text points at.
+pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
+    let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
+    let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
+    let area = |target: &HighlightTarget| match target {
+        HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
+        HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
+    };
+    targets.iter().filter_map(area).collect()
+}
+
+pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
+    let style = theme.highlight;
+    for area in areas {
+        let area = area.intersection(buf.area);
+        if area.is_empty() {
+            continue;
+        }
+
+        // A node in the list has no frame.
+        if area.height > 2 {
+            mark_frame(buf, area, style);
+        } else {
+            mark_row(buf, area, style);
+        }
+    }
+}
+
+fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
+    let inside = widgets::inside_border(area);
+    for at in area.positions().filter(|at| !inside.contains(*at)) {
+        let cell = &mut buf[at];
+        if let Some((_, line)) = DOUBLE.iter().find(|(lines, _)| lines.contains(cell.symbol())) {
+            cell.set_symbol(line).set_style(style);
+        }
+    }
+
+    let below = area.bottom() - 1;
+    let above = area.y;
+    let labels = [
+        (below, " ▲ look here "),
+        (above, " ▼ look here "),
+        (below, " ▲ here "),
+        (above, " ▼ here "),
+    ];
+    let found = labels
+        .into_iter()
+        .find_map(|(y, text)| Some((label_position(buf, inside, y, text, "═")?, text)));
+    if let Some((at, text)) = found {
+        widgets::line(buf, at, Line::styled(text, style.reversed()));
+    }
+}
+
+fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
+    let text = " ◀ here ";
+    let position = area
+        .rows()
+        .rev()
+        .find_map(|row| label_position(buf, area, row.y, text, " "));
+    if let Some(at) = position {
+        widgets::line(buf, at, Line::styled(text, style));
+    } else {
+        // The first column is for marks.
+        buf[(area.x, area.y)].set_symbol("▶").set_style(style);
+    }
+}
+
+/// The last position in a row, within the columns of `area`, where a text covers only cells with this symbol.
+fn label_position(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
+    let width = prose::width(text) as u16;
+    let mut candidates = (area.x..=area.right().checked_sub(width)?)
+        .rev()
+        .map(|x| Rect::new(x, y, width, 1));
+    candidates.find(|rect| rect.positions().all(|at| buf[at].symbol() == symbol))
+}

@@ -1,0 +1,211 @@
+//! Which panel is where, by the size of the screen. Drawing and mouse clicks share it, so that they agree.
+
+use ratatui::layout::Rect;
+use replab_model::Model;
+
+use crate::text::large_text;
+use crate::view::{Panel, View};
+use crate::widgets::pane::Pane;
+use crate::widgets::{skip_top_rows, top_rows};
+
+pub(crate) mod lesson;
+mod sandbox;
+mod shell;
+
+/// Below this width and height the screen says so instead of drawing.
+pub(crate) const MIN_SIZE: (u16, u16) = (60, 16);
+
+/// Columns and lines that a diagram needs, with its frame.
+const DIAGRAM: (u16, u16) = (80, 10);
+
+/// Lines of a window with a prompt and an answer, at least.
+const WINDOW_HEIGHT: u16 = 7;
+
+/// The whole screen.
+pub(crate) struct ScreenLayout {
+    /// What runs, the rule, the clock.
+    pub header: Rect,
+    /// Faults, running commands and the last answer: two rows if they fit.
+    pub status: Rect,
+    /// The sentence in large letters.
+    pub large: Rect,
+    pub panes: Vec<Pane>,
+    /// The panels' area.
+    pub body: Rect,
+    pub hints: Rect,
+    /// The row above the keys. It has the time bar while the past is shown, and is a part of the body otherwise.
+    pub timeline: Rect,
+    /// The rows of the shell's terminal. Its pane may show fewer.
+    pub terminal_rows: u16,
+}
+
+impl ScreenLayout {
+    /// Where the panel is drawn, if it is.
+    pub fn pane(&self, panel: Panel) -> Option<&Pane> {
+        self.panes.iter().find(|p| p.panel == panel)
+    }
+
+    /// The rows above the lesson's panel, while that has instructions for the learner and they are enough for a window.
+    pub fn area_above_instructions(&self, model: Model) -> Option<Rect> {
+        let step = model.shared.script.as_ref()?.current_step()?;
+        let rows = self.pane(Panel::Lesson)?.area.y - self.header.y;
+        (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect {
+            height: rows,
+            ..self.header
+        })
+    }
+}
+
+/// Divides the screen.
+pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
+    let line = |y| top_rows(skip_top_rows(area, y), 1);
+    let has_two_status_rows = area.height >= 24 && area.width >= MIN_SIZE.0;
+    let status = Rect {
+        height: if has_two_status_rows { 2 } else { 1 },
+        ..line(1)
+    };
+
+    // The keys are below the body, and in the past the time bar too.
+    let rows_above = 1 + status.height;
+    let rows_below = if view.past.is_some() { 2 } else { 1 };
+    let body = top_rows(
+        skip_top_rows(area, rows_above),
+        area.height.saturating_sub(rows_above + rows_below),
+    );
+    let large_height = if view.large {
+        large_text::needed_height(body, model, view)
+    } else {
+        0
+    };
+    let (large, body) = split_rows(body, large_height);
+
+    let mut allocator = PaneAllocator {
+        panes: Vec::new(),
+        model,
+        view,
+        status,
+        terminal_rows: body.height.saturating_sub(1),
+    };
+    allocator.lay_out_body(body);
+
+    let timeline = line(area.height.saturating_sub(2));
+    let hints = line(area.height.saturating_sub(1));
+    ScreenLayout {
+        header: line(0),
+        status: allocator.status,
+        large,
+        panes: allocator.panes,
+        body,
+        hints,
+        timeline,
+        terminal_rows: allocator.terminal_rows,
+    }
+}
+
+/// The screen at the size that the terminal reported last.
+pub(crate) fn layout_at_last_size(model: Model, view: &View) -> ScreenLayout {
+    divide_screen(Rect::new(0, 0, view.size.0, view.size.1), model, view)
+}
+
+/// The first line of the next page of the lesson's text; None where it ends on this one.
+pub(crate) fn next_lesson_page_start(model: Model, view: &View) -> Option<usize> {
+    let area = layout_at_last_size(model, view).pane(Panel::Lesson)?.area;
+    crate::panels::lesson::next_page_start(area, model, view)
+}
+
+/// The first `height` rows, and the others.
+fn split_rows(area: Rect, height: u16) -> (Rect, Rect) {
+    (top_rows(area, height), skip_top_rows(area, height))
+}
+
+/// The first `width` columns, and the others.
+fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
+    let width = width.min(area.width);
+    let left = Rect { width, ..area };
+    let right = Rect {
+        x: area.x + width,
+        width: area.width - width,
+        ..area
+    };
+    (left, right)
+}
+
+/// The panes assigned so far.
+struct PaneAllocator<'a> {
+    panes: Vec<Pane>,
+    model: Model<'a>,
+    view: &'a View,
+    /// The status rows, of which the cluster's line may take one.
+    status: Rect,
+    terminal_rows: u16,
+}
+
+impl PaneAllocator<'_> {
+    /// Chooses the layout for the view's state and the body's size, and assigns the panes.
+    fn lay_out_body(&mut self, body: Rect) {
+        let view = self.view;
+        let has_lesson = view.has_lesson(self.model);
+
+        if view.large && has_lesson {
+            // The lesson's text, choices and hints belong to the large sentence.
+            if body.height >= 20 {
+                self.lay_out_lesson(body);
+            } else {
+                self.place_panel(Panel::Lesson, body);
+            }
+        } else if view.zoom || view.large {
+            let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
+            let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
+            self.place_panel(panel, body);
+        } else if self.shows_shell(body) {
+            self.lay_out_with_shell(body);
+        } else if has_lesson {
+            self.lay_out_lesson(body);
+        } else if self.model.shared.script.is_some() {
+            // A page has the lesson's text outside the picture.
+            self.lay_out_cluster_and_panel(body);
+        } else {
+            match (body.width, body.height) {
+                (110.., 30..) => self.lay_out_wide(body),
+                (78.., 20..) => self.lay_out_medium(body),
+                _ => self.lay_out_narrow(body),
+            }
+        }
+    }
+
+    fn place_panel(&mut self, panel: Panel, area: Rect) {
+        self.panes.push(Pane {
+            panel,
+            area,
+            deck: Vec::new(),
+        });
+    }
+
+    /// Panels that are there only because the user asked for them: they come first.
+    fn requested_panels(&self) -> impl Iterator<Item = Panel> {
+        [Panel::Trace, Panel::Rows, Panel::Compared, Panel::Reads]
+            .into_iter()
+            .filter(|panel| panel.is_available(self.model))
+    }
+
+    /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a
+    /// pane.
+    fn unplaced_panels(&self) -> Vec<Panel> {
+        let mut deck: Vec<Panel> = self.requested_panels().collect();
+        for panel in Panel::all_available(self.model) {
+            if !deck.contains(&panel) {
+                deck.push(panel);
+            }
+        }
+        deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !self.is_placed(*panel));
+        deck
+    }
+
+    fn is_placed(&self, panel: Panel) -> bool {
+        self.panes.iter().any(|pane| pane.panel == panel)
+    }
+
+    fn has_groups(&self) -> bool {
+        !self.model.shared.group_names.is_empty()
+    }
+}

@@ -1,0 +1,188 @@
+//! The screen during a lesson: the text at the bottom, and above it the cluster and the one panel that the text is
+//! about.
+//!
+//! The text's pane depends on the screen and the lesson, not on the text, so that nothing jumps. Only a recipe may take
+//! more lines.
+
+use ratatui::layout::Rect;
+use replab_model::Model;
+use replab_model::lessons::script::{HighlightTarget, Script, Step};
+
+use crate::panels::lesson;
+use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
+use crate::view::Panel;
+use crate::widgets::pane::Pane;
+
+/// Lines above the text on a screen of 80x24, in a lesson without diagrams: enough for three standbys.
+const USUAL_HEIGHT: u16 = 9;
+
+/// Columns that the cluster's drawing needs, and that a table beside it needs.
+const CLUSTER_WIDTH: u16 = 36;
+const TABLE_WIDTH: u16 = 42;
+
+/// Lines of a panel with its frame, at least.
+const PANEL_HEIGHT: u16 = 5;
+
+/// The panels that a text highlights and that exist now, without the cluster.
+pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
+    let panels = highlights.iter().filter_map(Panel::for_highlight);
+    panels.filter(move |panel| *panel != Panel::Cluster && panel.is_available(model))
+}
+
+/// The panels that the lesson has highlighted so far, the latest first.
+pub(crate) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel> {
+    model
+        .shared
+        .script
+        .iter()
+        .flat_map(Script::highlights_so_far)
+        .flat_map(move |all| panels_of(all, model))
+}
+
+impl PaneAllocator<'_> {
+    pub(super) fn lay_out_lesson(&mut self, body: Rect) {
+        let mut height = self.height_above_text(body);
+        if self.shows_recipe() {
+            let recipe_height = lesson::needed_height(body, self.model, self.view);
+            height = height.min(body.height.saturating_sub(recipe_height));
+        }
+
+        let (upper, text) = split_rows(body, if height < PANEL_HEIGHT { 0 } else { height });
+        if !upper.is_empty() {
+            self.lay_out_cluster_and_panel(upper);
+        }
+
+        self.place_panel(Panel::Lesson, text);
+    }
+
+    /// Whether the text is a recipe that must be shown whole. It need not be while the user has focused another panel.
+    pub(super) fn shows_recipe(&self) -> bool {
+        let step = self.model.shared.script.as_ref().and_then(Script::displayed_text_step);
+        matches!(self.view.focus, Panel::Cluster | Panel::Lesson | Panel::Shell) && step.is_some_and(Step::is_recipe)
+    }
+
+    fn height_above_text(&self, body: Rect) -> u16 {
+        if body.height < 19 {
+            return (body.height * 40 / 100).max(PANEL_HEIGHT);
+        }
+
+        let steps = self
+            .model
+            .shared
+            .script
+            .as_ref()
+            .map_or(&[][..], |script| &script.steps);
+        let has_diagram = steps
+            .iter()
+            .flat_map(|step| &step.highlights)
+            .filter_map(Panel::for_highlight)
+            .any(Panel::is_diagram);
+        let least = if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
+        let wanted_for_text = 20 - least + body.height.saturating_sub(20) / 2;
+        let most_for_text = (body.height * 30 / 100).max(15);
+        let text = wanted_for_text.min(most_for_text);
+
+        // At 80x24 the time bar of the past takes its line from the text.
+        (body.height - text).max(least)
+    }
+
+    /// Puts the cluster and one panel side by side on a wide screen. Otherwise the cluster is above the panel; in a low
+    /// area it is beside a table, or has only one line.
+    pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
+        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
+        let drawing = (nodes * 2 + 2).clamp(7, 9);
+        let min_width = |panel: Panel| if panel.is_diagram() { DIAGRAM.0 } else { TABLE_WIDTH };
+        let min_height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { 8 };
+        let fits_beside = |panel| area.width >= CLUSTER_WIDTH + min_width(panel);
+        let fits_below = |panel| area.height >= drawing + min_height(panel);
+        let Some(panel) = self.panel_to_show(|panel| fits_beside(panel) || fits_below(panel)) else {
+            return self.place_panel(Panel::Cluster, area);
+        };
+
+        let is_tall = area.height >= drawing + DIAGRAM.1;
+        let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside(panel) && !is_tall) {
+            // The cluster is as wide beside a table as beside a diagram, where that fits.
+            let widest = if fits_beside_diagram(area) {
+                area.width - DIAGRAM.0
+            } else {
+                area.width
+            };
+            let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
+            split_columns(area, (area.width * share / 100).min(widest))
+        } else if fits_below(panel) {
+            let cluster_height = area.height.div_ceil(2).min(area.height - min_height(panel));
+            split_rows(area, cluster_height.max(drawing))
+        } else if self.status.height > 1 && self.status.bottom() == area.y {
+            // The cluster's line replaces the status's second row, so that the panel has all of the area.
+            self.status.height -= 1;
+            let with_status_row = Rect {
+                y: area.y - 1,
+                height: area.height + 1,
+                ..area
+            };
+            split_rows(with_status_row, 1)
+        } else {
+            split_rows(area, 1)
+        };
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_lesson_panel(panel, rest);
+    }
+
+    /// The panel in focus; else the one that the text highlights; else the one last focused or highlighted. For a text
+    /// about the cluster, such an earlier panel stays only if `leaves_drawing` says that the cluster's drawing still
+    /// fits with it.
+    fn panel_to_show(&self, leaves_drawing: impl Fn(Panel) -> bool) -> Option<Panel> {
+        let model = self.model;
+        let view = self.view;
+        let deck = self.unplaced_panels();
+        if deck.contains(&view.focus) {
+            return Some(view.focus);
+        }
+
+        let script = model.shared.script.as_ref();
+        if let Some(script) = script
+            && let Some(panel) = panels_of(script.highlights(), model).next()
+        {
+            return Some(panel);
+        }
+
+        let latest = script.and_then(|script| script.highlights_so_far().next());
+        let is_about_cluster = latest.is_none_or(|all| panels_of(all, model).next().is_none());
+        let focused = view.recent.iter().copied().filter(|panel| deck.contains(panel));
+        let mut earlier = focused
+            .chain(highlighted_so_far(model))
+            .chain(self.requested_panels())
+            .chain([Panel::Replication]);
+        earlier.find(|panel| !is_about_cluster || leaves_drawing(*panel))
+    }
+
+    /// Places the panel, and below it a second one that the text highlights, if both fit. A highlighted panel or a
+    /// diagram has tabs only while it is focused: they would cover the label "look here" or the legend.
+    fn place_lesson_panel(&mut self, panel: Panel, mut area: Rect) {
+        let highlights = self.model.shared.script.as_ref().map_or(&[][..], Script::highlights);
+        let highlighted: Vec<Panel> = panels_of(highlights, self.model).collect();
+        let height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { PANEL_HEIGHT };
+        let fits = |other: &Panel| {
+            area.height / 2 >= height(panel).max(height(*other))
+                && (panel.is_diagram() || !other.is_diagram() || area.width >= DIAGRAM.0)
+        };
+        let has_tabs = self.view.medium.has_keys()
+            && (self.view.focus == panel || !(highlighted.contains(&panel) || panel.is_diagram()));
+        let deck = if has_tabs { self.unplaced_panels() } else { Vec::new() };
+
+        if let [first, second, ..] = highlighted[..]
+            && first == panel
+            && fits(&second)
+        {
+            let (upper, lower) = split_rows(area, area.height.div_ceil(2));
+            self.place_panel(second, lower);
+            area = upper;
+        }
+
+        self.panes.push(Pane { panel, area, deck });
+    }
+}
+
+fn fits_beside_diagram(area: Rect) -> bool {
+    area.width >= CLUSTER_WIDTH + DIAGRAM.0
+}

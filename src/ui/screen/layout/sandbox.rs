@@ -1,0 +1,186 @@
+//! The screen without a lesson: as many panels as fit, and tabs for the others.
+//!
+//! "Commits waiting" has a pane only while commits wait. Otherwise it is a tab, and the graphs and the timeline have
+//! its space.
+
+use ratatui::layout::Rect;
+
+use crate::panels::{patroni, subscriptions};
+use crate::screen::layout::{PaneAllocator, split_columns, split_rows};
+use crate::view::Panel;
+use crate::widgets::pane::Pane;
+
+/// Lines of a graph at least, and of a panel that the user asked for.
+const GRAPH_HEIGHT: u16 = 8;
+const REQUESTED_HEIGHT: u16 = 14;
+
+impl PaneAllocator<'_> {
+    pub(super) fn lay_out_wide(&mut self, body: Rect) {
+        let (upper, foot) = split_rows(body, body.height - (body.height / 6).clamp(7, 14));
+        self.place_panel(Panel::Journal, foot);
+
+        // The cluster panel is wider where it shows several groups.
+        let (share, widest) = if self.has_groups() { (47, 110) } else { (38, 76) };
+        let (mut left, right) = split_columns(upper, (body.width * share / 100).clamp(46, widest));
+        let nodes = self.model.nodes.len() as u16;
+
+        // The writes are on the left if that leaves the cluster its drawing, or a line for each node.
+        if left.height >= (nodes + 18).max(32) && !self.has_groups() {
+            let writes_height = if self.model.verification.is_some() { 11 } else { 7 };
+            let (above, writes) = split_rows(left, left.height - writes_height);
+            self.place_panel(Panel::Writes, writes);
+            left = above;
+        }
+
+        let (panel_below, height) = if Panel::Patroni.is_available(self.model) {
+            (Panel::Patroni, patroni::NEEDED_HEIGHT)
+        } else if upper.height < 24 {
+            (Panel::Words, 6)
+        } else {
+            (Panel::Words, 8)
+        };
+        let (cluster, below) = split_rows(left, left.height - height);
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_panel(panel_below, below);
+
+        // Without standbys there are only subscriptions.
+        let standbys = nodes.saturating_sub(1);
+        let table = subscriptions::table_height(self.model);
+        let wanted = if standbys == 0 && table > 0 {
+            table + 2
+        } else {
+            table + standbys.max(1) * 2 + 4
+        };
+
+        // A line for each standby comes before the graphs.
+        let least = (standbys + table + 3).min(right.height.saturating_sub(GRAPH_HEIGHT + 5));
+        let (replication, rest) = split_rows(right, wanted.min((right.height * 40 / 100).max(least)));
+        self.place_panel(Panel::Replication, replication);
+
+        // A trace needs a line for each message.
+        if self.view.focus == Panel::Trace {
+            return self.place_other_panels(rest);
+        }
+
+        let rest = self.place_writes_and_waiting_commits(rest);
+        self.place_graphs(rest);
+    }
+
+    /// Gives one row to the writes, unless they have a pane already, and to the waiting commits, if there are any.
+    /// Returns the area below it.
+    fn place_writes_and_waiting_commits(&mut self, area: Rect) -> Rect {
+        let needs_writes = !self.is_placed(Panel::Writes);
+        let needs_commits = self.has_waiting_commits();
+        let lines = match (needs_writes, needs_commits) {
+            (_, true) => 8,
+            (true, false) if self.model.verification.is_some() => 9,
+            (true, false) => 6,
+            (false, false) => return area,
+        };
+        let (row, rest) = split_rows(area, lines.min(area.height.saturating_sub(GRAPH_HEIGHT).max(5)));
+
+        let writes_width = if !needs_writes {
+            0
+        } else if needs_commits {
+            row.width / 2
+        } else {
+            row.width
+        };
+        let (writes, commits) = split_columns(row, writes_width);
+        for (panel, area) in [(Panel::Writes, writes), (Panel::Commits, commits)] {
+            if !area.is_empty() {
+                self.place_panel(panel, area);
+            }
+        }
+        rest
+    }
+
+    /// The timeline and the graphs, one below the other so that they share their time axis. The last pane has the tabs.
+    fn place_graphs(&mut self, mut area: Rect) {
+        let last_pane_height = if self.requested_panels().next().is_some() {
+            REQUESTED_HEIGHT
+        } else {
+            GRAPH_HEIGHT
+        };
+
+        for panel in [Panel::Timeline, Panel::Lag, Panel::Latency] {
+            let wanted = panel.wanted_height(self.model).unwrap_or_default();
+            let free = area.height.saturating_sub(last_pane_height);
+            let lines = if panel == Panel::Timeline {
+                wanted
+            } else {
+                wanted.min(free).min(area.height / 2).max(GRAPH_HEIGHT)
+            };
+            if lines > free {
+                break;
+            }
+
+            let (pane, below) = split_rows(area, lines);
+            self.place_panel(panel, pane);
+            area = below;
+        }
+
+        self.place_other_panels(area);
+    }
+
+    pub(super) fn lay_out_medium(&mut self, body: Rect) {
+        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a
+        // verdict needs it.
+        let usual = body.height * 40 / 100;
+        let wanted = self.model.nodes.len() as u16 * 2 + 1;
+        let grows = wanted == usual + 1 && self.model.verification.is_none() && !self.has_groups();
+        let (upper, rest) = split_rows(body, if grows { wanted } else { usual });
+
+        // Side-by-side boxes need more width than a list; the subscriptions of several groups need the area next to
+        // them.
+        let share = if self.has_groups() { 43 } else { 45 };
+        let (cluster, replication) = split_columns(upper, upper.width * share / 100);
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_panel(Panel::Replication, replication);
+
+        let front = self.view.last_focused_panel(&self.unplaced_panels());
+        if front.is_some_and(|panel| panel.is_diagram() || panel == Panel::Rows) {
+            return self.place_other_panels(rest);
+        }
+
+        let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));
+        if Panel::Patroni.is_available(self.model) {
+            self.place_panel(Panel::Patroni, middle);
+            return self.place_other_panels(rest);
+        }
+
+        let (words, beside) = split_columns(middle, body.width * 48 / 100);
+        self.place_panel(Panel::Words, words);
+
+        let has_lag = self.model.nodes.len() > 1;
+        let panel = if has_lag && !self.has_waiting_commits() {
+            Panel::Lag
+        } else {
+            Panel::Commits
+        };
+        self.place_panel(panel, beside);
+        self.place_other_panels(rest);
+    }
+
+    pub(super) fn lay_out_narrow(&mut self, body: Rect) {
+        let lines = (self.model.nodes.len() + self.model.shared.group_names.len()) as u16 + 2;
+        let (cluster, rest) = split_rows(body, lines.clamp(3, body.height.max(6) / 2));
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_other_panels(rest);
+    }
+
+    /// Gives all panels that have no pane this one, with a tab for each.
+    fn place_other_panels(&mut self, area: Rect) {
+        let mut deck = self.unplaced_panels();
+        if !self.has_waiting_commits() {
+            deck.sort_by_key(|panel| *panel == Panel::Commits);
+        }
+        if let Some(panel) = self.view.last_focused_panel(&deck) {
+            self.panes.push(Pane { panel, area, deck });
+        }
+    }
+
+    fn has_waiting_commits(&self) -> bool {
+        !self.model.blocked_commits().is_empty()
+    }
+}

@@ -1,0 +1,282 @@
+//! One sentence in letters four lines tall, above the focused panel: for viewers at the back of a classroom.
+
+use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use replab_model::Model;
+use replab_model::cluster::work::verdict::Verification;
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
+
+use crate::panels::{lesson, writes};
+use crate::text::prose;
+use crate::theme::Glyphs;
+use crate::view::View;
+use crate::widgets::{self, node_badge, skip_top_rows};
+
+/// Columns and lines of a letter: two by two of its dots are one character.
+pub(crate) const LETTER: (u16, u16) = (4, 4);
+const MAX_LINES: u16 = 3;
+/// Lines that the lesson's panel keeps below a question with its choices.
+const MIN_LESSON_HEIGHT: u16 = 12;
+/// The quarters of a character that are filled: upper left 1, upper right 2, lower left 4, lower right 8.
+const QUARTERS: [&str; 16] = [
+    " ", "▘", "▝", "▀", "▖", "▌", "▞", "▛", "▗", "▚", "▐", "▜", "▄", "▙", "▟", "█",
+];
+
+/// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
+fn headline_sentence(model: Model, view: &View) -> (String, Style) {
+    let (text, style) = most_important_sentence(model, view);
+    let is_in_lesson = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
+    let text = match &model.group_name {
+        Some(group) if !is_in_lesson => format!("{group}: {text}"),
+        _ => text,
+    };
+    (with_font_punctuation(&text), style)
+}
+
+/// Typographic punctuation as the font has it.
+fn with_font_punctuation(text: &str) -> String {
+    text.replace(['‘', '’'], "'")
+        .replace(['“', '”', '„'], "\"")
+        .replace(['–', '—'], "-")
+        .replace('…', "...")
+}
+
+/// The dots of a letter, a row in each byte; None if the font lacks it.
+fn letter_dots(letter: char) -> Option<[u8; 8]> {
+    BASIC_FONTS.get(letter).or_else(|| LATIN_FONTS.get(letter))
+}
+
+fn is_in_font(text: &str) -> bool {
+    text.chars().all(|letter| letter_dots(letter).is_some())
+}
+
+fn most_important_sentence(model: Model, view: &View) -> (String, Style) {
+    let theme = &view.theme;
+    if model.shared.engine_down.is_some() {
+        return ("The engine does not answer".to_owned(), theme.bad);
+    }
+
+    if let Some(script) = &model.shared.script
+        && !script.is_over()
+        && let Some(step) = script.displayed_text_step()
+    {
+        return lesson_sentence(model, step, view);
+    }
+
+    if let Some(all) = model.split_brain_primaries() {
+        return (format!("{} primaries accept writes", all.len()), theme.bad);
+    }
+
+    if model.has_blocked_commits() {
+        let whom = model.required_standbys().describe();
+        let whom = if whom.is_empty() {
+            String::new()
+        } else {
+            format!(" for {whom}")
+        };
+        let count = model.commits_awaiting_standby().len() as u64;
+        let text = format!(
+            "{} {}{whom}",
+            count_with_noun(count, "commit"),
+            singular_or_plural(count, "waits", "wait")
+        );
+        return (text, theme.warn);
+    }
+
+    if let Some(fault) = model.lab_faults().first() {
+        let badge_text = node_badge::fault(fault);
+        let without_glyph = badge_text.split_once(' ').map_or("", |(_, text)| text);
+        return (capitalize(without_glyph), theme.warn);
+    }
+
+    if let Some(problem) = model.problem_badges().into_iter().next() {
+        return (problem, theme.warn);
+    }
+
+    let lost = model
+        .verification
+        .as_ref()
+        .and_then(Verification::count_writes_on_no_node);
+    match lost {
+        Some(lost @ 1..) => (describe_lost_writes(lost), theme.bad),
+        _ => (writes::describe_rate(model), theme.good),
+    }
+}
+
+fn describe_lost_writes(lost: u64) -> String {
+    format!(
+        "{} {} lost",
+        count_with_noun(lost, "acknowledged write"),
+        singular_or_plural(lost, "is", "are")
+    )
+}
+
+/// The sentence for a lesson's text: the lost writes if the text is about them; else a metric that reports a loss, or
+/// the first metric of an `observe` step; else that of `step_sentence`.
+fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
+    let theme = &view.theme;
+    let loss = if step.kind_name() == "ask" {
+        None
+    } else {
+        step.show.iter().find(|metric| metric.reports_loss(model))
+    };
+
+    let is_verdict = loss.is_some_and(|metric| matches!(metric.quantity_name(), "lost" | "acked_lost"))
+        || model.shared.script.as_ref().is_some_and(is_freshly_verified);
+    if is_verdict
+        && let Some(verification) = &model.verification
+        && verification.lost > 0
+    {
+        let text = match verification.count_writes_on_no_node() {
+            Some(on_no_node @ 1..) => describe_lost_writes(on_no_node),
+            // A node that was not read may still have them.
+            _ => {
+                count_with_noun(verification.lost, "acknowledged write")
+                    + singular_or_plural(verification.lost, " is missing", " are missing")
+            }
+        };
+        return (text, theme.bad);
+    }
+
+    if let Some(metric) = loss {
+        return (capitalize(&view.metric(metric, model)), theme.bad);
+    }
+    if matches!(step.kind, StepKind::Observe(_))
+        && let Some(metric) = step.show.first()
+    {
+        return (capitalize(&view.metric(metric, model)), theme.strong);
+    }
+    (step_sentence(model, step), theme.strong)
+}
+
+/// Whether `verify` ran between the previous text and the present one, which is then about its result, unless it is a
+/// question.
+fn is_freshly_verified(script: &Script) -> bool {
+    let Some(at) = script.displayed_text_index() else {
+        return false;
+    };
+
+    let mut actions = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
+    let verifies = |step: &Step| match &step.kind {
+        StepKind::Do(commands) => commands.iter().any(|command| command.to_string() == "verify"),
+        _ => false,
+    };
+    !matches!(script.steps[at].kind, StepKind::Ask(_)) && actions.any(verifies)
+}
+
+/// Of a question, the sentence that asks; of its answer, the right choice; of any other step, its headline.
+fn step_sentence(model: Model, step: &Step) -> String {
+    match &step.kind {
+        StepKind::Reveal(asked_at) => {
+            let script = model.shared.script.as_ref();
+            let question = script.and_then(|script| script.question_at_step(*asked_at));
+            question
+                .and_then(|q| q.choices.get(q.answer).cloned())
+                .unwrap_or_default()
+        }
+        StepKind::Ask(question) => {
+            let text = prose::collapse_whitespace(&question.text);
+            let asked = text
+                .split_inclusive(['.', '?', ':'])
+                .rfind(|sentence| sentence.trim_end().ends_with('?'));
+            asked.unwrap_or(&text).trim().replace(['*', '`', '#'], "")
+        }
+        _ => step.headline(),
+    }
+}
+
+/// The question that is asked now with its choices, if all of it fits.
+fn question_with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
+    let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
+    let choices: Vec<String> = lesson::text::choices(script)
+        .map(|(digit, choice)| with_font_punctuation(&format!("{digit} {choice}")))
+        .collect();
+    let texts = std::iter::once(text).chain(choices.iter().map(String::as_str));
+    let lines: Vec<String> = texts
+        .flat_map(|text| prose::wrap_plain(text, usize::from(area.width / LETTER.0)))
+        .collect();
+    let fits = lines.len() <= usize::from(area.height / LETTER.1) && choices.iter().all(|choice| is_in_font(choice));
+    (!choices.is_empty() && fits).then_some(lines)
+}
+
+/// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated. If "subject: 12" is
+/// too long, it becomes "12: subject", so that the number isn't what is cut off.
+fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
+    let columns = usize::from(area.width / LETTER.0).max(1);
+    let max_lines = usize::from((area.height / LETTER.1).clamp(1, MAX_LINES));
+    let mut lines = prose::wrap_plain(text, columns);
+    if lines.len() > max_lines
+        && let Some((subject, value)) = text.rsplit_once(": ")
+        && value.starts_with(|c: char| c.is_ascii_digit())
+    {
+        lines = prose::wrap_plain(&format!("{value}: {subject}"), columns);
+    }
+
+    if lines.len() > max_lines {
+        lines.truncate(max_lines);
+        let kept: String = lines[max_lines - 1].chars().take(columns.saturating_sub(3)).collect();
+        lines[max_lines - 1] = kept + "...";
+    }
+    lines
+}
+
+pub(crate) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
+    let text = headline_sentence(model, view).0;
+    if view.glyphs != Glyphs::All || !is_in_font(&text) {
+        return 2;
+    }
+
+    let above_lesson = Rect {
+        height: area.height.saturating_sub(MIN_LESSON_HEIGHT),
+        ..area
+    };
+    let half = Rect {
+        height: area.height / 2,
+        ..area
+    };
+    let lines =
+        question_with_choices(&text, model, above_lesson).unwrap_or_else(|| wrap_for_large_letters(&text, half));
+    (lines.len() as u16 * LETTER.1).min(area.height)
+}
+
+/// Draws the sentence. It is ordinary text if the terminal has no quadrant characters, the area is too low, or the font
+/// lacks a letter.
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let (text, style) = headline_sentence(model, view);
+    if view.glyphs != Glyphs::All || area.height < LETTER.1 || !is_in_font(&text) {
+        let lines = prose::wrap(&text.to_uppercase(), style, usize::from(area.width));
+        widgets::lines(buf, area, lines);
+        return;
+    }
+
+    let lines = question_with_choices(&text, model, area).unwrap_or_else(|| wrap_for_large_letters(&text, area));
+    for (number, line) in lines.iter().enumerate() {
+        let line_area = skip_top_rows(area, number as u16 * LETTER.1);
+        if line_area.height >= LETTER.1 {
+            draw_large_letters(buf, line_area, line, style);
+        }
+    }
+}
+
+pub(crate) fn draw_large_letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
+    for (number, letter) in text.chars().enumerate() {
+        let dots = letter_dots(letter).unwrap_or([0; 8]);
+        let left = area.x + number as u16 * LETTER.0;
+        if left + LETTER.0 > area.right() {
+            continue;
+        }
+
+        for (y, rows) in (area.y..).zip(dots.chunks_exact(2)) {
+            for column in 0..LETTER.0 {
+                let two_dots = |row: u8| usize::from(row >> (column * 2) & 3);
+                let symbol = QUARTERS[two_dots(rows[0]) | two_dots(rows[1]) << 2];
+                if let Some(cell) = buf.cell_mut((left + column, y)) {
+                    cell.set_symbol(symbol).set_style(style);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! How a node is shown wherever it is named: a glyph, a word and a colour that say the same.
+
+use ratatui::style::Style;
+use replab_model::cluster::nodes::sample::{NodeState, Role};
+use replab_model::cluster::patroni::ServiceState;
+use replab_model::{Fault, LabStage, Model, Node};
+
+use crate::theme::Theme;
+
+pub(crate) struct NodeBadge {
+    /// One column wide.
+    pub glyph: &'static str,
+    /// Its role, or what is wrong with it.
+    pub word: &'static str,
+    pub style: Style,
+}
+
+pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
+    let badge = |glyph, word, style| NodeBadge { glyph, word, style };
+    match node.state {
+        NodeState::Frozen => badge("❄", "frozen", theme.warn),
+        NodeState::Exited(_) if node.phase.is_none() => badge("✖", "down", theme.bad),
+        NodeState::Unknown => badge("?", "unknown", theme.dim),
+        _ if model.shared.engine_down.is_some() => badge("?", "last known", theme.dim),
+        NodeState::Created if is_empty(model, node) => badge("○", "empty", theme.dim),
+        NodeState::Running if model.is_starting(node) => badge("◌", "starting", theme.dim),
+        NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => badge("▲", "no answer", theme.bad),
+        _ => match &node.sample {
+            None => badge("◌", "starting", theme.dim),
+            Some(s) if node.is_restored && s.role == Role::Primary => badge("◈", "restored", theme.info),
+            Some(s) if node.is_restored && s.replay_paused => badge("◈", "at target", theme.info),
+            Some(_) if node.is_restored => badge("◈", "restoring", theme.dim),
+            Some(s) if s.role == Role::Primary => badge("◆", "primary", theme.primary),
+            Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => badge("◇", "no replay", theme.bad),
+            Some(_) if node.is_at_recovery_target() => badge("◇", "at target", theme.warn),
+            Some(s) if s.replay_paused => badge("◇", "paused", theme.warn),
+            Some(s) if s.apply_delay_ms().is_some() => badge("◇", "delayed", theme.standby),
+            Some(_) => badge("◇", "standby", theme.standby),
+        },
+    }
+}
+
+/// Whether no server has run there, and the lab isn't about to start one.
+fn is_empty(model: Model, node: &Node) -> bool {
+    let is_live = model.shared.stage == LabStage::Live && !model.shared.is_resetting();
+    is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
+}
+
+/// A fault in a few words, after its glyph.
+pub(crate) fn fault(fault: &Fault) -> String {
+    match fault {
+        Fault::Link(fault) => format!("{} {fault}", fault.kind.display_symbol()),
+        Fault::Isolated(end) => format!("╳ {end} is isolated"),
+        Fault::CutOff(regions) => match &regions[..] {
+            [a, b] => format!("╳ {a} and {b} are cut off from each other"),
+            _ => format!("╳ region {} is cut off", regions[0]),
+        },
+        Fault::Frozen(n) => format!("❄ {n} is frozen"),
+        Fault::Down(n) => format!("✖ {n} is down"),
+        Fault::Service(service, ServiceState::Frozen) => format!("❄ {service} is frozen"),
+        Fault::Service(service, state) => format!("✖ {service} is {state}"),
+        Fault::Rival(n) => format!("◆ {n} is a primary too"),
+        Fault::ArchiveFails(n) => format!("▲ archiving fails on {n}"),
+        Fault::SegmentLost(segment) => format!("▲ the archive lacks {segment}"),
+        Fault::ReplayStopped(n, why) => format!("▲ {n} stopped replaying: {why}"),
+        Fault::AtRecoveryTarget(n) => format!("▲ {n} is paused at its recovery target"),
+        Fault::ReplayPaused(n) => format!("▲ replay on {n} is paused"),
+    }
+}
