@@ -199,7 +199,7 @@ async fn command(lab: &mut Lab, text: &str) -> Run<()> {
     })
     .await?;
     let command: Command = text.parse().map_err(|_| "no command")?;
-    lab.submit(command, CommandOrigin::User);
+    lab.submit(command, CommandOrigin::User)?;
     until(lab, text, |m| m.shared.ops.is_empty()).await
 }
 

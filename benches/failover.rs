@@ -200,12 +200,12 @@ impl Fixture {
         lab.submit(
             command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?,
             CommandOrigin::User,
-        );
+        )?;
         let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_answered_at(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {
-            lab.submit(command(fault)?, CommandOrigin::User);
+            lab.submit(command(fault)?, CommandOrigin::User)?;
         }
 
         until(&mut lab, "the first write", |m| {
@@ -254,8 +254,8 @@ impl Fixture {
     /// The lower bound.
     async fn script(&self, turn: u32) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
-        lab.submit(WorkloadCommand::Pause.into(), CommandOrigin::User);
-        lab.submit(LabCommand::Heartbeat(false).into(), CommandOrigin::User);
+        lab.submit(WorkloadCommand::Pause.into(), CommandOrigin::User)?;
+        lab.submit(LabCommand::Heartbeat(false).into(), CommandOrigin::User)?;
         until(&mut lab, "no write in flight", |m| m.ledger.counts().pending == 0).await?;
         let s1 = Standby::of(&lab, "s1").await?;
         let s2 = Standby::of(&lab, "s2").await?;

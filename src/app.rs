@@ -17,9 +17,9 @@ use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
 use replab_drive::Context;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
-use replab_model::vocabulary::journal::Tone;
 use replab_model::{LabStage, POSTGRES};
 use replab_pg::versions;
 use replab_relay::helper;
@@ -131,6 +131,7 @@ fn print_failure(error: &color_eyre::Report) -> u8 {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each subcommand")]
 async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
     let command = match cli.command {
@@ -553,7 +554,7 @@ impl Launch<'_> {
         };
 
         print::with_queued_output(
-            remove_lab_on_panic(&context, run_lab),
+            remove_lab_on_panic(&context, Box::pin(run_lab)),
             signals::install_shutdown_handlers(),
         )
         .await

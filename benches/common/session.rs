@@ -54,7 +54,7 @@ pub async fn execute(lab: &mut LabSession, text: &str) -> Run<()> {
     let command = text
         .parse::<Command>()
         .map_err(|why| BenchError::from(why.to_string()))?;
-    lab.submit(command, CommandOrigin::User);
+    lab.submit(command, CommandOrigin::User)?;
     until(lab, text, |model| model.shared.ops.is_empty()).await
 }
 

@@ -11,11 +11,13 @@ use replab_exam::evidence::Evidence;
 use replab_exam::{TrialReport, WriteEffect};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::vocabulary::text::{count_with_noun, format_micros};
+use replab_model::vocabulary::durations::format_micros;
+use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Lab, NodeName, escape_control_chars};
+use replab_pg::polling::Polling;
 use replab_pg::sql;
 use replab_relay::packet_drop;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use trials::TrialRoles;
 
 use crate::app::cmd::run::environment;
@@ -322,10 +324,8 @@ impl<'a> Examiner<'a> {
 
     /// Waits until the evidence satisfies the condition, at most for the start timeout.
     async fn wait_for_evidence(&self, condition: impl Fn(&Evidence) -> bool) {
-        let end = Instant::now() + self.limits.start;
-        while Instant::now() < end && !condition(&self.addresses.taps.evidence()) {
-            sleep(POLL_INTERVAL).await;
-        }
+        let polling = Polling::new(self.limits.start, POLL_INTERVAL);
+        while !condition(&self.addresses.taps.evidence()) && polling.retry().await {}
     }
 
     /// Waits for the program's next commit, and returns its node. The error says what the program does instead.

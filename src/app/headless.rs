@@ -148,14 +148,14 @@ async fn verify_acknowledged_writes(session: &mut LabSession, printer: &mut Prog
     let paused_at = session.now();
     let groups: Vec<_> = session.lab.iter().map(|model| model.group_name.clone()).collect();
     for group in groups {
-        session.submit(
+        _ = session.submit(
             Command::from(WorkloadCommand::Pause).for_group(group.as_ref()),
             CommandOrigin::Lab,
         );
     }
 
     if session.lab.iter().any(|model| !model.faults().is_empty()) {
-        session.submit(Command::HEAL, CommandOrigin::Lab);
+        _ = session.submit(Command::HEAL, CommandOrigin::Lab);
     }
 
     if session.lab.first_group().patroni.is_some() {
@@ -195,7 +195,7 @@ async fn verify_acknowledged_writes(session: &mut LabSession, printer: &mut Prog
         })
         .await?;
 
-    session.submit(Command::VERIFY, CommandOrigin::Lab);
+    _ = session.submit(Command::VERIFY, CommandOrigin::Lab);
     printer
         .run_and_print_until(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty())
         .await

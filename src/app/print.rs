@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
+use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::lock_ignoring_poison;
-use replab_model::vocabulary::journal::{Actor, JournalEntry};
 use replab_model::vocabulary::text::escape_keeping_newlines;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;

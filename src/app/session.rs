@@ -12,9 +12,8 @@ use replab_model::cluster::messages::{Effect, LabConfig, Msg, WriterPlan};
 use replab_model::cluster::patroni::Patroni;
 use replab_model::cluster::work::readers::ReadTargets;
 use replab_model::lessons::script::Script;
-use replab_model::vocabulary::journal::Tone;
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LabStage, NodeName, Stamp, update};
+use replab_model::{Lab, LabStage, NodeName, Stamp, Submitted, submit, update};
 use replab_pg::secret::TemplateKey;
 use replab_pg::sql::{DATABASE, LESSON_ROLE};
 use replab_runtime::AnyRuntime;
@@ -204,12 +203,7 @@ impl LabSession {
 
     /// Updates the model with one message and starts its effects.
     pub fn handle_message(&mut self, msg: Msg) {
-        let at = self.now();
-        let gap_ms = at.ms_since(std::mem::replace(&mut self.last_message_at, at));
-        if gap_ms >= STALL_THRESHOLD_MS && self.lab.shared.stage == LabStage::Live {
-            self.record_and_apply_message(at, Msg::Stalled(gap_ms));
-        }
-
+        let at = self.time_of_next_message();
         let is_tick = msg == Msg::Tick;
         self.record_and_apply_message(at, msg);
         if is_tick {
@@ -222,14 +216,34 @@ impl LabSession {
         }
     }
 
-    fn record_and_apply_message(&mut self, at: Stamp, msg: Msg) {
-        if let Some(recorder) = &mut self.recorder {
-            recorder.record(&self.lab, at, &msg);
+    /// The time now. If replab was stalled since the last message, the model learns that first.
+    fn time_of_next_message(&mut self) -> Stamp {
+        let at = self.now();
+        let gap_ms = at.ms_since(std::mem::replace(&mut self.last_message_at, at));
+        if gap_ms >= STALL_THRESHOLD_MS && self.lab.shared.stage == LabStage::Live {
+            self.record_and_apply_message(at, Msg::Stalled(gap_ms));
         }
+        at
+    }
+
+    fn record(&mut self, at: Stamp, msg: &Msg) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.record(&self.lab, at, msg);
+        }
+    }
+
+    fn record_and_apply_message(&mut self, at: Stamp, msg: Msg) {
+        self.record(at, &msg);
 
         // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
         let is_routine = msg.can_delay_redraw() && msg != Msg::Tick;
-        for effect in update(&mut self.lab, at, msg) {
+        let effects = update(&mut self.lab, at, msg);
+        self.follow_update(effects, is_routine);
+    }
+
+    /// Starts the effects of an update, and answers those who have waited for it.
+    fn follow_update(&mut self, effects: Vec<Effect>, is_routine: bool) {
+        for effect in effects {
             self.execute_effect(0, effect);
         }
 
@@ -287,19 +301,21 @@ impl LabSession {
         pressed
     }
 
-    /// Submits a command from the user or from the lab itself.
-    pub fn submit(&mut self, command: Command, origin: CommandOrigin) {
-        let entries_before = self.lab.shared.journal.total_entries_written();
+    /// Submits a command. The journal reports a refusal too, so a caller that shows it may ignore the result.
+    pub fn submit(&mut self, command: Command, origin: CommandOrigin) -> Submitted {
         let is_from_exam = self.lab.shared.is_from_exam(origin);
         // The task may have begun since the last tick.
         self.classroom.sync_pair(&self.lab);
-        self.handle_message(Msg::Command(command.clone(), origin));
 
-        let first_entry = self.lab.shared.journal.entries_since(entries_before).next();
-        let is_refused = first_entry.is_some_and(|entry| entry.tone == Tone::Bad);
-        if origin != CommandOrigin::Lab && !is_from_exam && !is_refused {
+        let at = self.time_of_next_message();
+        self.record(at, &Msg::Command(command.clone(), origin));
+        let (submitted, effects) = submit(&mut self.lab, at, command.clone(), origin);
+        self.follow_update(effects, false);
+
+        if origin != CommandOrigin::Lab && !is_from_exam && submitted.is_ok() {
             self.classroom.record_command(&command);
         }
+        submitted
     }
 
     fn execute_effect(&mut self, group: usize, effect: Effect) {
@@ -426,7 +442,7 @@ impl LabSession {
         match request.action.clone() {
             SocketAction::Command(command) => {
                 let number = socket.register_pending_command(command.clone(), request, &self.lab.shared);
-                self.submit(command, CommandOrigin::External(number));
+                _ = self.submit(command, CommandOrigin::External(number));
             }
             SocketAction::Env | SocketAction::Shell(..) if self.lab.shared.stage == LabStage::Starting => {
                 self.pending_env_requests.push(request);
@@ -454,7 +470,7 @@ impl LabSession {
             SocketAction::Status => {
                 // During a task it counts as a hint. Otherwise it leaves no trace, so that a script may poll.
                 if self.lab.shared.lesson().is_some_and(Script::hides_causes) {
-                    self.submit(WhyCommand::Cluster.into(), CommandOrigin::User);
+                    _ = self.submit(WhyCommand::Cluster.into(), CommandOrigin::User);
                 }
                 request.answer(Reply {
                     status: Some(self.lab.status()),

@@ -16,11 +16,11 @@ use std::time::Duration;
 
 pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
 use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::work::trace::TraceReport;
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::diagnosis::explanation::ClusterStatus;
-use replab_model::vocabulary::journal::Actor;
 use replab_model::{Lab, Model, OpId, Shared, Stamp};
 use replab_runtime::{Shell, ShellOutput, owner};
 use replab_ui::class::notes::Notes;

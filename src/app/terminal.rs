@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Msg;
-use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
@@ -195,7 +195,7 @@ impl LiveScreen<'_> {
     fn handle_key(&mut self, input: KeyInput) -> Result<Option<QuitMode>> {
         let lab = self.past.as_ref().map_or(&self.session.lab, Playhead::lab);
         match self.screen.handle_key(lab, input)? {
-            Some(Intent::Command(command)) => self.session.submit(command, CommandOrigin::User),
+            Some(Intent::Command(command)) => _ = self.session.submit(command, CommandOrigin::User),
             Some(Intent::Play(key)) => self.session.handle_message(Msg::Play(key)),
             Some(Intent::Past) => self.apply_playback_control(None),
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),

@@ -74,7 +74,7 @@ fn repair_command_for_node(
     }
 
     // It was a primary, or an earlier rejoin failed.
-    let has_other_history = !node.is_standby() || node.reported.forked || model.has_diverged_from_primary(node);
+    let has_other_history = !node.is_standby() || model.has_diverged_from(node, model.primary_node());
     let follows_primary = node.upstream.as_ref() == Some(primary);
     let is_stuck = follows_primary && ms_since_last_command >= STUCK_MS && !is_streaming(model, node);
 

@@ -7,6 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use replab_chaos::kinds::{ChaosFaultKind, KINDS};
 use replab_model::Stamp;
 use replab_model::cluster::patroni::PatroniPlan;
+use replab_model::vocabulary::durations::parse_micros;
 use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
 
@@ -20,11 +21,8 @@ pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), S
 }
 
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let parsed = text
-        .parse::<jiff::SignedDuration>()
-        .ok()
-        .and_then(|d| Duration::try_from(d).ok());
-    parsed
+    parse_micros(text)
+        .map(Duration::from_micros)
         .filter(|d| (Duration::from_secs(1)..=Duration::from_hours(24)).contains(d))
         .ok_or_else(|| "a time from 1s to 24h, for example 30s or 2m".to_owned())
 }
@@ -54,11 +52,7 @@ pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
 
 /// Parses a time since the lab started, such as `12.5s`.
 pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
-    let parsed = text
-        .parse::<jiff::SignedDuration>()
-        .ok()
-        .and_then(|d| u64::try_from(d.as_micros()).ok());
-    parsed
+    parse_micros(text)
         .map(Stamp)
         .ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
 }

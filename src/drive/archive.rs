@@ -14,8 +14,8 @@ use replab_model::cluster::nodes::sample::Sample;
 use replab_model::{ExactStep, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{self, Setting};
 use replab_pg::control::Control;
+use replab_pg::polling::Polling;
 use replab_pg::{archive, sql};
-use tokio::time::{Instant, sleep};
 
 use crate::polling::{RELOAD_TIMEOUT, sample_until};
 use crate::{ActionResult, Context, Failure, Operation, Result, shell};
@@ -85,12 +85,10 @@ async fn write_settings(op: &Operation, node: &NodeName, is_broken: bool) -> Res
 
     // The server doesn't answer now. It reloads as soon as it does.
     let stop = lab.nodes().get(node).map(|handle| handle.sampler_token.clone());
-    let end = Instant::now() + LATE_RELOAD_TIMEOUT;
+    let polling = Polling::new(LATE_RELOAD_TIMEOUT, LATE_RELOAD_INTERVAL);
     tokio::spawn(async move {
-        let is_wanted = || Instant::now() < end && stop.as_ref().is_some_and(|stop| !stop.is_cancelled());
-        while is_wanted() && control.execute(sql::RELOAD).await.is_err() {
-            sleep(LATE_RELOAD_INTERVAL).await;
-        }
+        let is_wanted = || stop.as_ref().is_some_and(|stop| !stop.is_cancelled());
+        while is_wanted() && control.execute(sql::RELOAD).await.is_err() && polling.retry().await {}
     });
     Ok(None)
 }
@@ -139,7 +137,7 @@ async fn switch_segment(op: &Operation, primary: &NodeName) -> ActionResult {
 
 /// Returns why the segment isn't archived, if it isn't. `failed_before` is `failed_count` before the switch.
 async fn wait_until_archived(control: &Control, segment: Segment, failed_before: u64) -> Result<Option<String>> {
-    let end = Instant::now() + ARCHIVE_TIMEOUT;
+    let polling = Polling::new(ARCHIVE_TIMEOUT, ARCHIVE_POLL_INTERVAL);
     while control.has_row(&sql::archive::is_waiting(segment)).await? {
         if let Some(archiver) = control.sample().await?.archiver
             && archiver.failed > failed_before
@@ -148,11 +146,9 @@ async fn wait_until_archived(control: &Control, segment: Segment, failed_before:
             return Ok(Some("its archive_command fails".to_owned()));
         }
 
-        if Instant::now() >= end {
+        if !polling.retry().await {
             return Ok(Some(format!("it still waits after {} s", ARCHIVE_TIMEOUT.as_secs())));
         }
-
-        sleep(ARCHIVE_POLL_INTERVAL).await;
     }
     Ok(None)
 }

@@ -19,9 +19,9 @@ use replab_model::cluster::work::comparison::{
 };
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::console::{Privileges, QueryLimits};
+use replab_pg::polling::Polling;
 use replab_pg::sql::compare;
 use replab_pg::sql::rows::TextRows;
-use tokio::time::{Instant, sleep};
 
 use crate::link::Link;
 use crate::{ActionResult, Context, Failure, Operation, Result};
@@ -107,7 +107,7 @@ impl ComparisonRun<'_> {
 
     /// Waits until the standbys have replayed what the primary has written by now.
     async fn wait_for_catch_up(&self) -> Result<()> {
-        let end = Instant::now() + CATCH_UP_TIMEOUT;
+        let polling = Polling::new(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL);
         let written = self
             .lab
             .control_connection(&self.bench.primary)?
@@ -116,9 +116,7 @@ impl ComparisonRun<'_> {
 
         for standby in &self.bench.standbys {
             let control = self.lab.control_connection(standby)?;
-            while control.sample().await?.replayed < Some(written) && Instant::now() < end {
-                sleep(CATCH_UP_POLL_INTERVAL).await;
-            }
+            while control.sample().await?.replayed < Some(written) && polling.retry().await {}
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_model::vocabulary::error_report::ErrorReport;
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
@@ -259,20 +260,26 @@ pub enum Failure {
     /// A node was to become a standby, and won't stream until somebody repairs it or its upstream.
     #[error("{0}")]
     BrokenStandby(String),
+    /// A call to a server failed.
+    #[error(transparent)]
+    Control(#[from] ControlError),
     #[error("{0}")]
     Other(String),
+}
+
+impl From<Failure> for ErrorReport {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Control(error) => error.into(),
+            Failure::Lock(message) | Failure::BrokenStandby(message) | Failure::Other(message) => message.into(),
+        }
+    }
 }
 
 impl From<RuntimeError> for Failure {
     fn from(error: RuntimeError) -> Self {
         let hint = error.hint.as_ref().map_or(String::new(), |hint| format!(" ({hint})"));
         Self::Other(format!("{error}{hint}"))
-    }
-}
-
-impl From<ControlError> for Failure {
-    fn from(error: ControlError) -> Self {
-        Self::Other(error.to_string())
     }
 }
 

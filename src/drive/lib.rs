@@ -65,8 +65,8 @@ type ActionResult = Result<OpOutput>;
 pub async fn execute_and_report_action(lab: Arc<Context>, id: OpId, action: Action) {
     let op = Operation::new(&lab, id);
     let result = tokio::select! {
-        done = execute(&op, &action) => done.map_err(|failure| failure.to_string()),
-        () = lab.shutdown.cancelled() => Err("the lab is closing".to_owned()),
+        done = execute(&op, &action) => done.map_err(Into::into),
+        () = lab.shutdown.cancelled() => Err("the lab is closing".into()),
     };
 
     let steps = op.steps.take_all();
@@ -79,6 +79,7 @@ fn boxed<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::pin(make())
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each action")]
 async fn execute(op: &Operation, action: &Action) -> ActionResult {
     match action {
         Action::ApplyRule { node, rule, nudge } => rule::apply_sync_rule(op, node, rule, *nudge).await,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use replab_model::cluster::nodes::sample::Sample;
 use replab_pg::control::Control;
-use tokio::time::{Instant, sleep};
+use replab_pg::polling::Polling;
 
 use crate::{Failure, Result};
 
@@ -23,13 +23,12 @@ pub async fn poll_until_accepted<T, E, F>(
 where
     F: Future<Output = Result<T, E>>,
 {
-    let deadline = Instant::now() + limit;
+    let polling = Polling::new(limit, interval);
     loop {
         let answer = query().await?;
-        if accept(&answer) || Instant::now() >= deadline {
+        if accept(&answer) || !polling.retry().await {
             return Ok(answer);
         }
-        sleep(interval).await;
     }
 }
 
@@ -43,11 +42,11 @@ where
 
 /// The first sample that satisfies `accept`. Errors are ignored until `limit` expires.
 pub async fn sample_until(control: &Control, limit: Duration, accept: impl Fn(&Sample) -> bool) -> Result<Sample> {
-    let deadline = Instant::now() + limit;
+    let polling = Polling::new(limit, SAMPLE_INTERVAL);
     loop {
         match control.sample().await {
             Ok(sample) if accept(&sample) => return Ok(sample),
-            _ if Instant::now() < deadline => sleep(SAMPLE_INTERVAL).await,
+            _ if polling.retry().await => {}
             Ok(_) => {
                 return Err(Failure::Other(format!(
                     "timed out after {} s; see the node's log",

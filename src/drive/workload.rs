@@ -11,9 +11,9 @@ use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::state::lab::client_id_range_of;
 use replab_model::cluster::work::readers::ReadTargets;
 use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::polling::Polling;
 use replab_workload::{ReaderPool, Writers};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
 
 use crate::{Context, Result};
 
@@ -201,14 +201,12 @@ impl Context {
 
     /// Waits until `accept(connected, in_flight)` holds or `limit` expires.
     async fn wait_for_writers(&self, config: &ClientConfig, limit: Duration, accept: impl Fn(usize, usize) -> bool) {
-        let end = Instant::now() + limit;
+        let polling = Polling::new(limit, POLL_INTERVAL);
         let counts = || {
             self.lock_running_clients()
                 .get(config.group)
                 .map(|group| group.writers.connected_and_in_flight(config.target_address()))
         };
-        while Instant::now() < end && counts().is_some_and(|(connected, in_flight)| !accept(connected, in_flight)) {
-            sleep(POLL_INTERVAL).await;
-        }
+        while counts().is_some_and(|(connected, in_flight)| !accept(connected, in_flight)) && polling.retry().await {}
     }
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use replab_model::NodeName;
 use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::vocabulary::text::{count_with_noun, format_micros, joined, singular_or_plural};
+use replab_model::vocabulary::durations::format_micros;
+use replab_model::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 
 use crate::activities::{Activities, Activity, Regularity};
 use crate::commits::{Answer, History, SentTransaction};

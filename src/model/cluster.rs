@@ -6,6 +6,7 @@ pub mod command;
 pub mod failover;
 pub mod fault_log;
 pub(crate) mod faults;
+pub mod journal;
 pub mod log;
 pub mod messages;
 pub mod network;

@@ -6,5 +6,5 @@ mod health;
 pub mod incident;
 mod patroni;
 mod patroni_advice;
-pub mod problems;
+pub(crate) mod problems;
 pub(crate) mod reports;

@@ -23,7 +23,7 @@ pub use cluster::state::lab::{Lab, Model, ModelMut};
 pub use cluster::state::operations::Op;
 pub use cluster::state::shared::{LabStage, Shared};
 pub use cluster::work::writer::{GuestClients, Writer};
-pub use update::update;
+pub use update::{Submitted, submit, update};
 pub use vocabulary::ids::{NodeName, OpId, Stamp, WriteId};
 pub use vocabulary::lsn::Lsn;
 pub use vocabulary::mutex::lock_ignoring_poison;

@@ -2,6 +2,7 @@
 
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::failover::{client_failover, downtime, poll_standbys, promotion};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
 use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
@@ -13,26 +14,24 @@ use crate::commands::routing::request_command;
 use crate::commands::{admit, member, requests, trace};
 use crate::diagnosis::incident;
 use crate::lessons::playing;
-use crate::vocabulary::journal::{Actor, Tone};
-use crate::{Lab, ModelMut, Stamp};
+use crate::{Lab, ModelMut, OpId, Stamp};
 
+mod log_lines;
 mod observations;
 mod outcomes;
 mod routing;
 
+/// The operations that a command has started, or why it is refused. One that is done at once has none.
+pub type Submitted = Result<Vec<OpId>, String>;
+
 /// Applies what happened at `at`, and returns the work that follows.
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
-    lab.shared.now = lab.shared.now.max(at);
-    let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
+    lab.advance_clock(at);
+    let rate = MessageRate::of(&msg);
 
-    // Changes by these frequent messages are added to the timeline at the next tick, not at once.
-    let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
-    let is_frequent = writes || is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_));
-    let is_tick = matches!(msg, Msg::Tick);
-
-    let mut effects = match msg {
+    let effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
-        Msg::Command(command, origin) => on_command(lab, command, origin),
+        Msg::Command(command, origin) => on_command(lab, command, origin).1,
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
@@ -83,7 +82,43 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         }
     };
 
-    if !writes {
+    follow_changes(lab, rate, effects)
+}
+
+/// Does what [`update`] does with [`Msg::Command`], and also returns whether the command was accepted.
+pub fn submit(lab: &mut Lab, at: Stamp, command: Command, origin: CommandOrigin) -> (Submitted, Vec<Effect>) {
+    lab.advance_clock(at);
+    let (submitted, effects) = on_command(lab, command, origin);
+    (submitted, follow_changes(lab, MessageRate::Rare, effects))
+}
+
+/// How often messages of a kind arrive. The more often, the less is derived after each; the next tick makes up for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MessageRate {
+    Writes,
+    Samples,
+    Tick,
+    Rare,
+}
+
+impl MessageRate {
+    fn of(msg: &Msg) -> Self {
+        let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
+        if matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..)) {
+            Self::Writes
+        } else if is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_)) {
+            Self::Samples
+        } else if matches!(msg, Msg::Tick) {
+            Self::Tick
+        } else {
+            Self::Rare
+        }
+    }
+}
+
+/// Derives what follows from a message, and adds that work to the message's own.
+fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) -> Vec<Effect> {
+    if rate != MessageRate::Writes {
         lab.share_node_faults();
         subscription_status::refresh_subscriptions(lab);
         effects.extend(lab.for_each_group(|model| {
@@ -95,13 +130,13 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         effects.extend(lab.for_each_group(read_routing::route_reads));
     }
 
-    if is_tick {
+    if rate == MessageRate::Tick {
         lab.share_problem_badges();
     }
 
     lab.close_dead_sessions();
     effects.extend(lab.for_each_group(requests::resume_deferred));
-    if !is_frequent {
+    if matches!(rate, MessageRate::Tick | MessageRate::Rare) {
         for group in 0..lab.group_count() {
             incident::record_changes(&mut lab.nth_mut(group));
         }
@@ -119,7 +154,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
 }
 
 /// Starts a command, or logs why it is refused.
-fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Effect> {
+fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submitted, Vec<Effect>) {
     let is_from_exam = lab.shared.is_from_exam(origin);
     let undo = command.inverse(lab.first_group());
     let is_from_learner = origin != CommandOrigin::Lab && !is_from_exam;
@@ -137,7 +172,14 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Eff
             (Ok(ops), effects)
         }
         Err(why) => {
-            lab.log(origin.into(), Tone::Bad, format!("{command}: {why}"));
+            lab.shared.add_entry(
+                JournalEntry::new(
+                    EntryKind::CommandRefused(command.clone()),
+                    Tone::Bad,
+                    format!("{command}: {why}"),
+                )
+                .by(origin.into()),
+            );
             (Err(why), Vec::new())
         }
     };
@@ -147,9 +189,9 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Eff
         script.record_command(now, &command, answer.is_err());
     }
     if let CommandOrigin::External(number) = origin {
-        effects.push(Effect::Answer(number, answer));
+        effects.push(Effect::Answer(number, answer.clone()));
     }
-    effects
+    (answer, effects)
 }
 
 fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
@@ -194,17 +236,16 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::SessionEnded(name, why) => outcomes::report_lost_session(model, &name, &why),
         Msg::OtherSlots(node, slots) => {
             let (tone, text) = wording::describe_foreign_slots(&node, &slots);
-            model.log(Actor::Lab, tone, text);
+            model.log(EntryKind::ForeignSlots, tone, text);
             Vec::new()
         }
         Msg::Done(id, outcome) => outcomes::complete_operation(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
             model.shared.exam = Some((trial, grade, why.clone()));
-            model.shared.announce(
-                Actor::Lab,
+            model.shared.log(
+                EntryKind::ExamGraded,
                 grade.tone(),
                 format!("exam {trial} {}: {why}", grade.word()),
-                Vec::new(),
             );
             Vec::new()
         }

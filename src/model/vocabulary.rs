@@ -1,12 +1,14 @@
-//! Names, numbers, units, texts and journal entries. All other modules use them, and they use no other.
+//! Names, numbers, units, texts and errors. All other modules use them, and they use no other.
 
 pub mod aliases;
+pub mod durations;
+pub mod error_report;
 pub mod ids;
-pub mod journal;
-pub mod lsn;
-pub mod mutex;
+pub(crate) mod lsn;
+pub(crate) mod mutex;
 pub mod ranges;
 pub mod rng;
+pub mod sql;
 pub mod steps;
 pub mod terms;
 pub mod text;

@@ -13,7 +13,7 @@ use idle::IdleMode;
 use replab_model::NodeName;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Role};
-use replab_pg::control::Control;
+use replab_pg::control::{Control, ControlError};
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -95,13 +95,10 @@ pub fn sample_until_stopped(node: NodeName, control: Control, sampling: Sampling
 /// Takes a sample and runs the optional queries. Their failures are ignored: the sample already reports the server's
 /// state.
 async fn sample_node(control: &Control, with_subscriptions: bool, with_locks: bool) -> Vec<NodeObservation> {
-    let sample = match timeout(SAMPLE_TIMEOUT, control.sample_routinely()).await {
-        Ok(Ok(sample)) => sample,
-        Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
-        Err(_) => {
-            let why = format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis());
-            return vec![NodeObservation::Unreachable(why)];
-        }
+    let answer = timeout(SAMPLE_TIMEOUT, control.sample_routinely()).await;
+    let sample = match answer.unwrap_or(Err(ControlError::Timeout(SAMPLE_TIMEOUT))) {
+        Ok(sample) => sample,
+        Err(why) => return vec![NodeObservation::Unreachable(why.into())],
     };
     let is_standby = sample.role == Role::Standby;
     let mut observations = vec![NodeObservation::Sample(Box::new(sample))];

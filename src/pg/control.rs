@@ -26,6 +26,7 @@ use session::ControlSession;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::secret::Secret;
+use crate::polling::Polling;
 
 /// How long a call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -117,7 +118,7 @@ impl Control {
     /// nothing can wake a client before the server listens. A server without a free connection slot answers, too.
     pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), ControlError> {
         let started = Instant::now();
-        let end = Instant::now() + timeout;
+        let polling = Polling::new(timeout, RETRY_INTERVAL);
         loop {
             self.reset_connection().await;
             match self.session().await {
@@ -125,10 +126,10 @@ impl Control {
                 Err(error) if error.is_too_many_connections() && started.elapsed() >= SERVER_FULL_GRACE => {
                     return Ok(());
                 }
-                Err(error) if Instant::now() >= end || error.is_permanent() || error.is_hot_standby_off() => {
+                Err(error) if error.is_permanent() || error.is_hot_standby_off() || !polling.retry().await => {
                     return Err(error);
                 }
-                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
+                Err(_) => {}
             }
         }
     }

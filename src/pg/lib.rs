@@ -14,6 +14,7 @@ pub mod driver;
 pub mod files;
 pub mod framing;
 pub mod patroni;
+pub mod polling;
 pub mod probe;
 pub mod programs;
 pub mod quote;

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::io::BufRead as _;
 use std::ops::Range;
 
+use replab_model::vocabulary::sql::{is_word_byte, token_length};
+
 /// Words in the position of a role that name none.
 const NOT_ROLES: [&str; 6] = [
     "public",
@@ -246,63 +248,6 @@ fn is_copy_from_stdin(tokens: &[&[u8]]) -> bool {
 fn line_length(mut text: &[u8]) -> usize {
     let whole = text.len();
     text.skip_until(b'\n').unwrap_or(whole)
-}
-
-/// The length of the token at the start of a non-empty text (manual, "Lexical Structure"). One that isn't closed takes
-/// the rest.
-fn token_length(text: &[u8], has_backslash_escapes: bool) -> usize {
-    let word_end =
-        |from: usize, is_part: fn(u8) -> bool| from + text[from..].iter().take_while(|b| is_part(**b)).count();
-    match text {
-        [b'\\', b';' | b':', ..] => 2,
-        [b'\\', ..] | [b'-', b'-', ..] => word_end(1, |byte| byte != b'\n'),
-        [b'/', b'*', ..] => {
-            let mut at = 2;
-            let mut depth = 1;
-            while depth > 0 && at < text.len() {
-                match &text[at..] {
-                    [b'/', b'*', ..] => {
-                        depth += 1;
-                        at += 2;
-                    }
-                    [b'*', b'/', ..] => {
-                        depth -= 1;
-                        at += 2;
-                    }
-                    _ => at += 1,
-                }
-            }
-            at
-        }
-        [quote @ (b'\'' | b'"'), ..] => {
-            let mut at = 1;
-            loop {
-                match &text[at..] {
-                    [] => return at,
-                    [b'\\', _, ..] if has_backslash_escapes && *quote == b'\'' => at += 2,
-                    [first, second, ..] if first == quote && second == quote => at += 2,
-                    [first, ..] if first == quote => return at + 1,
-                    _ => at += 1,
-                }
-            }
-        }
-        [b'$', ..] => {
-            let tag_end = word_end(1, |byte| is_word_byte(byte) && byte != b'$');
-            let Some(tag) = text.get(..=tag_end).filter(|tag| tag.ends_with(b"$")) else {
-                return tag_end;
-            };
-            find(&text[tag.len()..], tag).map_or(text.len(), |body| body + 2 * tag.len())
-        }
-        _ => word_end(0, is_word_byte).max(1),
-    }
-}
-
-fn is_word_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
-}
-
-fn find(text: &[u8], part: &[u8]) -> Option<usize> {
-    text.windows(part.len()).position(|window| window == part)
 }
 
 fn has_words_at(tokens: &[&[u8]], at: usize, words: &[&str]) -> bool {

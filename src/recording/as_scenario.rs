@@ -221,7 +221,7 @@ mod tests {
         Msg::Done(
             OpId(id),
             OpOutcome {
-                result,
+                result: result.map_err(Into::into),
                 steps: Vec::new(),
             },
         )

@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 use flate2::Compression;
+use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::Msg;
-use replab_model::vocabulary::journal::Actor;
 use replab_model::{Lab, LabStage, Shared, Stamp, update};
 
 use crate::{ChainLink, ChunkLocation, Header, RecordingError, compress, decompress, read_chunk, read_header};

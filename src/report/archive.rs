@@ -2,8 +2,8 @@
 
 use replab_model::cluster::archive::restorable::Restorable;
 use replab_model::cluster::archive::segment::Segment;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::restore::{Backup, Restore, RestoredWrites};
-use replab_model::vocabulary::journal::Tone;
 use replab_model::vocabulary::text::{count_with_noun, format_bytes};
 use replab_model::{Model, Stamp};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,9 @@
 //! Renders an exam result in each report format.
 
 use replab_exam::{ExamReport, TrialReport};
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::work::exam::Grade;
-use replab_model::vocabulary::journal::Tone;
+use replab_model::vocabulary::durations::format_seconds;
 
 use super::junit::{self, JunitCase, TestStatus};
 use super::sections::{ReportDocument, ReportRow, section};
@@ -13,7 +14,6 @@ pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "erro
 
 /// A trial's row in the table.
 pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
-    let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
     let metrics = &report.metrics;
     let errors: Vec<String> = metrics
         .errors
@@ -25,8 +25,8 @@ pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
     let mut recovered = String::new();
     let had_fault = report.grade == Grade::Failed || metrics.recovered_ms.is_some();
     if had_fault {
-        outage = seconds(metrics.outage_ms);
-        recovered = metrics.recovered_ms.map_or("never".to_owned(), seconds);
+        outage = format_seconds(metrics.outage_ms);
+        recovered = metrics.recovered_ms.map_or("never".to_owned(), format_seconds);
     }
 
     [

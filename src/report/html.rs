@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::work::history::ChartPoint;
-use replab_model::vocabulary::journal::Tone;
 use replab_model::vocabulary::text::format_bytes;
 use replab_model::{Lab, Model, NodeName};
 
 use crate::chart::{Chart, Scale, Series};
 use crate::markup::Markup;
-use crate::sections::{self, ReportDocument, ReportRow, ReportSection};
+use crate::sections::{self, ReportDocument, ReportRow, ReportSection, SectionStyle};
 use crate::{Report, timeline};
 
 const STYLE: &str = "
@@ -39,9 +39,6 @@ figure { margin: 1em 0 } figcaption { color: var(--dim); text-align: center } sv
 
 /// A cell with no more characters than this is not wrapped.
 const SHORT: usize = 16;
-
-/// These tables are long, and few readers need them.
-const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
 
 /// The report as a page. `playback` is the player of the lab's recording, with its style sheet.
 pub fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
@@ -110,14 +107,14 @@ fn css_class(tone: Tone) -> &'static str {
 }
 
 pub fn write_section_table(page: &mut Markup, section: &ReportSection) {
-    let is_log = section.title.ends_with("logged last");
-    if is_log || FOLDED.contains(&section.title.as_str()) {
+    let is_log = section.style == SectionStyle::Log;
+    if section.style == SectionStyle::Open {
+        page.open("section", &[]).text_element("h2", &[], &section.title);
+    } else {
         page.open("details", &[("class", &"folded")])
             .open("summary", &[])
             .text_element("h2", &[], &section.title)
             .close();
-    } else {
-        page.open("section", &[]).text_element("h2", &[], &section.title);
     }
 
     page.open("div", &[("class", &"scroll")]);

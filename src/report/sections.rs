@@ -2,12 +2,12 @@
 
 use std::iter::{once, repeat_n};
 
+use replab_model::cluster::journal::{JournalEntry, Tone};
 use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonTable};
 use replab_model::cluster::work::ledger;
 use replab_model::cluster::work::readers::ReadStats;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::vocabulary::journal::{JournalEntry, Tone};
 use replab_model::{Lab, LogEntry, Model, NodeName, Stamp};
 
 use crate::chaos::{ChaosReport, RoundReport};
@@ -34,6 +34,23 @@ pub struct ReportSection {
     pub title: String,
     pub head: Vec<String>,
     pub rows: Vec<ReportRow>,
+    pub style: SectionStyle,
+}
+
+/// How a page shows a section.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SectionStyle {
+    Open,
+    /// It is long, and shown on request.
+    Folded,
+    /// It is folded too, and its rows are lines of a log.
+    Log,
+}
+
+impl ReportSection {
+    fn with_style(self, style: SectionStyle) -> Self {
+        Self { style, ..self }
+    }
 }
 
 pub struct ReportRow {
@@ -65,6 +82,7 @@ pub fn section(title: &str, head: &[&str], rows: impl Iterator<Item = ReportRow>
         title: title.to_owned(),
         head: head.iter().map(|name| (*name).to_owned()).collect(),
         rows: rows.collect(),
+        style: SectionStyle::Open,
     }
 }
 
@@ -350,6 +368,7 @@ fn steps_section(report: &Report) -> ReportSection {
         &["#", "Kind", "Step", "Result", "Took", "Evidence"],
         shown.map(row),
     )
+    .with_style(SectionStyle::Folded)
 }
 
 fn title_with_group_name(title: &str, model: Model) -> String {
@@ -628,6 +647,7 @@ fn journal_section(lab: &Lab) -> ReportSection {
         &["At", "Who", "What"],
         lab.shared.journal.entries().map(row),
     )
+    .with_style(SectionStyle::Folded)
 }
 
 fn server_logs_section(lab: &Lab) -> ReportSection {
@@ -649,4 +669,5 @@ fn server_logs_section(lab: &Lab) -> ReportSection {
         &["Node", "At", "Severity", "Line"],
         rows.into_iter(),
     )
+    .with_style(SectionStyle::Log)
 }

@@ -7,7 +7,7 @@ use replab_model::escape_control_chars;
 const LINE_CHARS: usize = 4 * 1024;
 
 /// Severity labels (manual, "Message Severity Levels") and detail labels, besides DEBUG1 to DEBUG5.
-const SEVERITIES: [&str; 12] = [
+const SEVERITIES: [&str; 14] = [
     "LOG",
     "WARNING",
     "ERROR",
@@ -20,6 +20,8 @@ const SEVERITIES: [&str; 12] = [
     "CONTEXT",
     "STATEMENT",
     "QUERY",
+    "LOCATION",
+    "BACKTRACE",
 ];
 
 /// Parses one line: the first severity word ends the prefix.
@@ -28,7 +30,7 @@ pub fn parse_log_line(line: &str) -> LogLine {
     match split_at_severity(line) {
         Some((prefix, severity, text)) => LogLine {
             origin: parse_origin(prefix, severity),
-            ..LogLine::new(severity, escape_control_chars(text))
+            ..LogLine::new(severity, escape_control_chars(without_sqlstate(text)))
         },
         None => LogLine::new("", escape_control_chars(line)),
     }
@@ -50,13 +52,27 @@ fn split_at_severity(line: &str) -> Option<(&str, &str, &str)> {
     })
 }
 
+/// With `log_error_verbosity = verbose`, a message begins with its SQLSTATE.
+fn without_sqlstate(text: &str) -> &str {
+    match text.split_once(": ") {
+        Some((start, message)) if is_sqlstate(start) => message,
+        _ => text,
+    }
+}
+
+/// Every SQLSTATE has a digit, unlike a word such as "FATAL".
+fn is_sqlstate(word: &str) -> bool {
+    word.len() == 5
+        && word.bytes().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase())
+        && word.bytes().any(|c| c.is_ascii_digit())
+}
+
 /// Reads the end of the lab's `log_line_prefix`, `[%p] %b %e `. Recordings keep every line, so only the lines whose
 /// origin matters get one.
 fn parse_origin(prefix: &str, severity: &str) -> Option<LogOrigin> {
     let (pid, rest) = prefix.rsplit_once('[')?.1.split_once("] ")?;
     let (backend_type, sqlstate) = rest.trim_end().rsplit_once(' ')?;
-    let is_sqlstate = sqlstate.len() == 5 && sqlstate.bytes().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase());
-    if !is_sqlstate {
+    if !is_sqlstate(sqlstate) {
         return None;
     }
 
@@ -72,9 +88,8 @@ fn parse_origin(prefix: &str, severity: &str) -> Option<LogOrigin> {
     };
 
     let is_error = ["ERROR", "FATAL", "PANIC"].contains(&severity);
-    let may_name_subscription = severity == "LOG" && matches!(process, ServerProcess::LogicalWorker(_));
-    let sqlstate = (is_error && process != ServerProcess::Other).then(|| sqlstate.to_owned());
-    (is_error || may_name_subscription).then_some(LogOrigin { process, sqlstate })
+    let sqlstate = is_error.then(|| sqlstate.to_owned());
+    (is_error || severity == "LOG").then_some(LogOrigin { process, sqlstate })
 }
 
 fn is_severity(word: &str) -> bool {
@@ -103,21 +118,23 @@ mod tests {
         );
         check("2026-11-23 14:05:21.123 UTC [7] postgres@app FATAL:  no", "FATAL", "no");
         check("LOG:  plain", "LOG", "plain");
+        check("LOG:  00000: verbose", "LOG", "verbose");
+        check("LOG:  FATAL: quoted", "LOG", "FATAL: quoted");
         check("2026 [1] DEBUG2:  fine", "DEBUG2", "fine");
         check("<app|10.0.0.1>FATAL:  no", "FATAL", "no");
     }
 
     #[test]
     fn origin_is_read_from_the_labs_prefix() {
-        use ServerProcess::{LogicalWorker, Other, WalReceiver};
+        use ServerProcess::{LogicalWorker, Other, Startup, WalReceiver};
         for (line, expected) in [
             ("[7] walreceiver 08006 FATAL:  no", Some((WalReceiver, Some("08006")))),
-            ("[7] client backend 23505 ERROR:  no", Some((Other, None))),
+            ("[7] client backend 23505 ERROR:  no", Some((Other, Some("23505")))),
             (
                 "[7] logical replication apply worker 00000 LOG:  started",
                 Some((LogicalWorker(7), None)),
             ),
-            ("[7] startup 00000 LOG:  redo", None),
+            ("[7] startup 00000 LOG:  redo", Some((Startup, None))),
             ("[7] app@db idle FATAL:  no", None),
             ("[7] FATAL:  [8] startup XX000 FATAL:  quoted", None),
         ] {

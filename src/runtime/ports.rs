@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::Range;
 use std::time::Duration;
 
+use replab_pg::polling::Polling;
 use tokio::net::TcpSocket;
-use tokio::time::{Instant, sleep};
 
 use super::{Result, RuntimeError};
 
@@ -81,10 +81,8 @@ pub fn is_free(port: u16) -> bool {
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some
 /// seconds more.
 pub async fn wait_until_free(port: u16) {
-    let deadline = Instant::now() + RELEASE_TIMEOUT;
-    while !is_free(port) && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
+    let polling = Polling::new(RELEASE_TIMEOUT, POLL_INTERVAL);
+    while !is_free(port) && polling.retry().await {}
 }
 
 /// Ports below the range of outgoing connections, so that none of those takes one by chance, and above the fixed ports
@@ -101,6 +99,8 @@ fn below_ephemeral_range() -> Range<u16> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::{Instant, sleep};
+
     use std::collections::BTreeSet;
     use std::net::TcpListener;
 

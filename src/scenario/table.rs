@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use replab_model::vocabulary::durations::parse_micros;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -177,9 +178,6 @@ pub fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {
 
 /// A time in milliseconds, less than a day.
 pub fn parse_duration_ms(text: &str) -> Option<u64> {
-    let time = text
-        .parse::<jiff::SignedDuration>()
-        .ok()
-        .filter(|d| !d.is_negative() && d.as_hours() < 24)?;
-    time.as_millis().try_into().ok()
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+    parse_micros(text).map(|us| us / 1_000).filter(|ms| *ms < DAY_MS)
 }

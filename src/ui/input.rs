@@ -1,6 +1,6 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
-use replab_model::vocabulary::journal::Tone;
+use replab_model::cluster::journal::Tone;
 use replab_model::{Lab, Model};
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler};

@@ -7,7 +7,7 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Lab;
-use replab_model::vocabulary::journal::Tone;
+use replab_model::cluster::journal::Tone;
 
 use crate::input::keys::{Key, KeyInput};
 use crate::text::prose;

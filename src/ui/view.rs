@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ratatui::buffer::Buffer;
+use replab_model::cluster::journal::Tone;
 use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
-use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
 use crate::class::{ClassStatus, Schedule};

@@ -9,7 +9,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
 use replab_model::Stamp;
-use replab_model::vocabulary::journal::Tone;
+use replab_model::cluster::journal::Tone;
 
 use crate::input::keys::Key;
 use crate::text::prose;

@@ -91,7 +91,7 @@ struct ReaderState {
 struct ReadBatch {
     nodes: BTreeMap<NodeName, ReadStats>,
     latency: Option<Histogram<u64>>,
-    last_error: Option<String>,
+    last_error: Option<(NodeName, WireError)>,
 }
 
 impl ReaderState {
@@ -124,7 +124,11 @@ impl ReaderState {
             nodes: batch.nodes.into_iter().collect(),
             p50_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.5)),
             p99_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.99)),
-            last_error: batch.last_error,
+            last_error: batch
+                .last_error
+                .as_ref()
+                .map(|(node, error)| format!("{node}: {error}")),
+            failed_node: batch.last_error.map(|(node, _)| node),
         }
     }
 }
@@ -287,7 +291,7 @@ impl ReaderClient {
                 .open
                 .retain(|server, _| *server != at && Some(*server) != plan.written_at);
             if let Some(Err(error)) = done {
-                self.shared.lock_batch().last_error = Some(format!("{node}: {error}"));
+                self.shared.lock_batch().last_error = Some((node.clone(), error));
                 sleep(FAILURE_DELAY).await;
             }
         }

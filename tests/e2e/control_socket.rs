@@ -125,6 +125,7 @@ fn send(socket: &Path, bytes: &[u8]) -> String {
 }
 
 #[lab_test]
+#[expect(clippy::too_many_lines, reason = "its requests share one lab")]
 fn socket_accepts_commands_and_survives_garbage() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -7,9 +7,9 @@ use std::io::Write as _;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::{Effect, Msg};
 use replab_model::cluster::work::verdict::Verdict;
-use replab_model::vocabulary::journal::Actor;
 use replab_model::{ExactStep, Lab, Stamp, update};
 use replab_recording::{FORMAT, RecordingIndex, format_1, messages};
 

@@ -2,10 +2,10 @@
 
 use insta::assert_snapshot;
 use replab_model::Lab;
+use replab_model::cluster::journal::{Actor, EntryKind, Journal, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab_model::vocabulary::journal::{Actor, Journal, Tone};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};
 
@@ -93,17 +93,20 @@ fn a_long_refusal_covers_no_marked_part() {
 /// The last message has a row of its own, and says nothing that the row above or the panel below says.
 #[test]
 fn alerts_have_a_row_each() {
-    let second = |text: &str, at: &[&str]| {
+    let second = |kind: &EntryKind, text: &str, at: &[&str]| {
         let mut model = reads(models::frozen(), "Look.", at);
-        log(&mut model, 192.0, Actor::Lab, Tone::Plain, text, &[]);
+        models::log_kind(&mut model, 192.0, Actor::Lab, kind.clone(), Tone::Plain, text, &[]);
         let drawn = picture(&model, &view(), (80, 24));
         drawn.lines().nth(2).unwrap().trim().to_owned()
     };
-    assert_eq!(second("s2 streams", &[]), "s2 streams");
-    assert_eq!(second("s1 is frozen", &[]), "", "the row above says so");
-    assert_eq!(second("8 commits wait for s1", &[]), "8 commits wait for s1");
+    let link = EntryKind::LinkState("s1".parse().unwrap());
+    assert_eq!(second(&link, "s2 streams", &[]), "s2 streams");
+    assert_eq!(second(&link, "s1 is frozen", &[]), "", "the row above says so");
+
+    let blocked = EntryKind::BlockedCommits(8);
+    assert_eq!(second(&blocked, "any words", &[]), "any words");
     assert_eq!(
-        second("8 commits wait for s1", &["waiting"]),
+        second(&blocked, "any words", &["waiting"]),
         "",
         "the panel below says so"
     );

@@ -1,5 +1,6 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::Setup;
@@ -9,7 +10,6 @@ use replab_model::cluster::patroni::{
     DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState,
 };
 use replab_model::commands::admit::check_admission;
-use replab_model::vocabulary::journal::Tone;
 use replab_report::Report;
 use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::Panel;

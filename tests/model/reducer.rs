@@ -21,12 +21,14 @@ mod standby_status;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::failover::detector::Probe;
 use replab_model::cluster::failover::election::PollAnswer;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{LabStage, Lsn};
 
@@ -105,16 +107,23 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
 /// Our explanation precedes the server's message, so that a starting server isn't taken for a broken one.
 #[test]
 fn starting_server_is_reported_as_starting() {
+    let refused = |message: &str| ErrorReport {
+        kind: ErrorKind::Server("57P03".into()),
+        message: format!("FATAL 57P03: {message}"),
+    };
     for (why, text) in [
         (
-            "FATAL 57P03: the database system is starting up",
+            refused("the database system is starting up"),
             "s1 does not accept connections yet (FATAL 57P03: ",
         ),
         (
-            "FATAL 57P03: the database system is shutting down",
+            refused("the database system is shutting down"),
             "s1 does not accept connections any more (FATAL 57P03: ",
         ),
-        ("timed out", "s1 does not answer SQL (timed out)"),
+        (
+            "port 53300 timed out".into(),
+            "s1 does not answer SQL (port 53300 timed out)",
+        ),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("s1", standby(100));
@@ -122,7 +131,7 @@ fn starting_server_is_reported_as_starting() {
             lab.wait_ms(100);
             lab.msg(Msg::Observed(Observation::Node(
                 name("s1"),
-                NodeObservation::Unreachable(why.into()),
+                NodeObservation::Unreachable(why.clone()),
             )));
         }
 
@@ -374,15 +383,23 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
             name("p"),
             NodeObservation::Log(vec![line]),
         )));
-        let text = |entry: &&replab_model::vocabulary::journal::JournalEntry| {
-            entry.text.contains("the disk of p's data is full")
-        };
-        lab.model.shared.journal.entries().filter(text).count()
+        lab.count(&EntryKind::DiskFull(name("p")))
     };
     assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
-    assert!(lab.logged("that is why writes fail there"), "{}", lab.last_message());
     lab.msg(Msg::Observed(Observation::Disk(Some(2 << 30))));
     assert_eq!(fills(&mut lab), 2);
+}
+
+/// The output of `archive_command` is in the same log.
+#[test]
+fn full_archive_is_no_full_data_disk() {
+    let mut lab = Lab::with(None);
+    let lines = vec![
+        LogLine::new("", "cp: error writing '/dev/full': No space left on device"),
+        LogLine::new("LOG", "archive command failed with exit code 1"),
+    ];
+    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(lines))));
+    assert_eq!(lab.count(&EntryKind::DiskFull(name("p"))), 0);
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn long_stall_names_its_cause() {
     sample_all(&mut lab, 50);
     lab.command_ok("throttle p s1 20kB/s");
     lab.command("stop p");
-    let gone = NodeObservation::Unreachable("the database system is shutting down".to_owned());
+    let gone = NodeObservation::Unreachable("the database system is shutting down".into());
     lab.msg(Msg::Observed(Observation::Node(name("p"), gone)));
     lab.wait_ms(1_000);
     assert!(!lab.logged("still shutting down"));

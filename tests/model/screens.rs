@@ -13,9 +13,9 @@ use std::sync::LazyLock;
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::{Actor, Tone};
 use replab_model::cluster::work::readers::{ReadPulse, ReadStats};
 use replab_model::lessons::script::StepKind;
-use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::{Lab, Stamp};
 use replab_ui::Glyphs;
 use replab_ui::input::bindings::TABLE;
@@ -163,6 +163,7 @@ fn read_from(mut model: Lab) -> Lab {
             p50_us: Some(410),
             p99_us: Some(1_900),
             last_error: None,
+            failed_node: None,
         };
         model.groups[0]
             .readers

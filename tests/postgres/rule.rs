@@ -50,7 +50,8 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     let sync = harness.model().shared.next_op;
     harness
         .session
-        .submit("sync first 1 (s1)".parse().unwrap(), CommandOrigin::User);
+        .submit("sync first 1 (s1)".parse().unwrap(), CommandOrigin::User)
+        .unwrap();
     harness.until_psql("p", SHOWN, "t").await;
     assert_eq!(
         harness

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Instant;
 
+use replab_model::cluster::journal::JournalEntry;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::SenderRow;
 use replab_model::cluster::nodes::slots::Slot;
@@ -10,7 +11,6 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::ledger::count;
 use replab_model::lessons::condition::Condition;
-use replab_model::vocabulary::journal::JournalEntry;
 use replab_model::vocabulary::terms::Stream;
 use replab_model::{Model, Node};
 

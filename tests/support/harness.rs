@@ -18,7 +18,6 @@ use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::commands::admit::check_admission;
-use replab_model::commands::routing::request_command;
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Lab, LabStage, Model, NodeName};
@@ -329,12 +328,9 @@ impl Harness {
         if self.session.lab.group_count() == 1 {
             check_admission(self.model(), &command)?;
         }
-        // A command that is refused at once starts no operation. A copy of the model gives the reason.
-        request_command(&mut self.session.lab.clone(), command.clone(), CommandOrigin::User)?;
-
         let first = self.model().shared.next_op;
         let began = Instant::now();
-        self.session.submit(command, CommandOrigin::User);
+        self.session.submit(command, CommandOrigin::User)?;
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id)))
             .await;
@@ -566,7 +562,7 @@ impl Harness {
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
         let line =
-            |e: &replab_model::vocabulary::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+            |e: &replab_model::cluster::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();
         let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs

@@ -120,7 +120,7 @@ impl Lab {
         self.msg(Msg::Done(
             id,
             OpOutcome {
-                result,
+                result: result.map_err(Into::into),
                 steps: Vec::new(),
             },
         ));

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test program uses another part")]
 
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
@@ -95,7 +96,7 @@ impl Lab {
         self.msg(Msg::Done(
             OpId(id),
             OpOutcome {
-                result,
+                result: result.map_err(Into::into),
                 steps: Vec::new(),
             },
         ))
@@ -136,6 +137,12 @@ impl Lab {
             .next_back()
             .map(|e| e.text.clone())
             .unwrap_or_default()
+    }
+
+    /// How many entries of the journal have this kind.
+    pub fn count(&self, kind: &EntryKind) -> usize {
+        let entries = self.model.shared.journal.entries();
+        entries.filter(|entry| entry.kind == *kind).count()
     }
 
     pub fn log_count(&self, part: &str) -> usize {

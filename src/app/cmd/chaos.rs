@@ -384,7 +384,7 @@ impl<'a> ChaosRun<'a> {
         }
 
         let first_op = self.model().shared.next_op;
-        self.session.submit(command.clone(), CommandOrigin::Script);
+        _ = self.session.submit(command.clone(), CommandOrigin::Script);
         let ids: Vec<OpId> = (first_op..self.model().shared.next_op).map(OpId).collect();
 
         let is_done = |model: Model| {

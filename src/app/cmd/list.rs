@@ -1,8 +1,8 @@
 //! The available lessons and recordings: `replab list` and the start menu.
 
 use color_eyre::eyre::Result;
+use replab_model::cluster::journal::Tone;
 use replab_model::lessons::script::Script;
-use replab_model::vocabulary::journal::Tone;
 use replab_model::vocabulary::text::escape_keeping_newlines;
 use replab_recording::{Header, shipped};
 use replab_scenario::Scenario;

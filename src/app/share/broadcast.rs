@@ -3,7 +3,6 @@
 //!
 //! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
-use replab_model::cluster::command::ShellCommand;
 use replab_model::{Lab, Stamp};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
@@ -119,7 +118,7 @@ impl Broadcast {
         }
 
         self.sent.at = lab.shared.now;
-        let is_secret = |text: &str| may_reveal_password(text, secrets) || ShellCommand::is_shown_in(text);
+        let is_secret = |text: &str| may_reveal_password(text, secrets) || quotes_shell_command(text);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
         self.add_lesson_text(&lab, &server.class_status(), &mut event);
@@ -181,6 +180,14 @@ impl Broadcast {
             event.text = text;
         }
     }
+}
+
+/// Whether a text is a `shell` command, or has one in it.
+fn quotes_shell_command(text: &str) -> bool {
+    text.starts_with("shell ")
+        || ["`shell ", ": shell ", "; shell "]
+            .iter()
+            .any(|form| text.contains(form))
 }
 
 /// Whether a text contains one of the lab's passwords, or mentions a password: the presenter may type their own.

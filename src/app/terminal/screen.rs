@@ -16,7 +16,7 @@ use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
 use replab_model::Lab;
-use replab_model::vocabulary::journal::Tone;
+use replab_model::cluster::journal::Tone;
 use replab_ui::input::keys::{self, Intent, Key, KeyInput};
 use replab_ui::{ColourMode, Glyphs, Shade, View};
 

@@ -7,6 +7,7 @@ use replab_model::cluster::messages::OpOutput;
 use replab_model::cluster::nodes::sample::NodeObservation;
 use replab_pg::conf::{self, Setting, Upstream};
 use replab_pg::control::Control;
+use replab_pg::polling::Polling;
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob};
 use tokio::time::{Instant, sleep};
@@ -118,11 +119,10 @@ pub async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &Node
 /// Drops a slot, once its WAL sender has ended: that takes moments when the node is gone.
 /// A subscriber keeps reconnecting until it knows the new primary, so its connection is ended here.
 pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
-    let end = Instant::now() + SLOT_RELEASE_TIMEOUT;
+    let polling = Polling::new(SLOT_RELEASE_TIMEOUT, POLL_INTERVAL);
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
-            Err(error) if error.sqlstate() == Some(OBJECT_IN_USE) && Instant::now() < end => {
-                sleep(POLL_INTERVAL).await;
+            Err(error) if error.sqlstate() == Some(OBJECT_IN_USE) && polling.retry().await => {
                 control.execute(&sql::terminate_slot_holder(slot)).await?;
             }
             done => return Ok(done?),

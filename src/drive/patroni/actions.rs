@@ -78,6 +78,11 @@ async fn act_on_service(op: &Operation, patroni: &Patroni, action: ServiceAction
     // The runtime's own event may reach the model after the next command.
     lab.report_patroni(PatroniObservation::Process(service.clone(), action.outcome()))
         .await;
+
+    // The model forgot the API's answer at the freeze. After a short one, the observer sees no change to report.
+    if let (ServiceAction::Thaw, Service::Patroni(node)) = (action, service) {
+        report_status(lab, patroni, node).await;
+    }
     Ok(())
 }
 
@@ -203,8 +208,8 @@ async fn configure(op: &Operation, patroni: &Patroni, via: &NodeName, changes: &
     request(op, patroni, via, (Method::PATCH, "/config"), changes).await?;
     let api = &patroni.member(via)?.api;
     let has_read = || async {
-        let config = api.get("/config").await;
-        config.is_ok_and(|config| contains(&config.json(), changes))
+        let config = api.get("/config").await.and_then(|response| response.json());
+        config.is_ok_and(|config| contains(&config, changes))
     };
     wait_until(&format!("{via} hasn't read it"), has_read).await?;
 
@@ -257,7 +262,7 @@ async fn set_parameter(op: &Operation, patroni: &Patroni, via: &NodeName, name: 
     }
 
     let change_to = |value: &Value| json!({"postgresql": {"parameters": {name: value}}});
-    let previous = patroni.member(via)?.api.get("/config").await?.json();
+    let previous: Value = patroni.member(via)?.api.get("/config").await?.json()?;
     let value = (!value.eq_ignore_ascii_case("default")).then_some(value);
     configure(op, patroni, via, &change_to(&json!(value))).await?;
 

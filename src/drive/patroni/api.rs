@@ -10,6 +10,7 @@ use replab_model::cluster::patroni::{MemberStatus, SCOPE};
 use replab_model::vocabulary::text::{clip_chars, escape_control_chars};
 use replab_pg::secret::Secret;
 use replab_pg::sql::CONTROL_ROLE;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::http::{Request, Response};
@@ -23,6 +24,29 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The value of the header `Authorization`.
 pub fn basic_authorization(user: &str, password: &Secret) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.reveal())))
+}
+
+/// The body of a health check. Patroni leaves out `pending_restart` and `tags` unless they are set.
+#[derive(Deserialize)]
+struct HealthCheck {
+    role: String,
+    state: String,
+    patroni: About,
+    #[serde(default)]
+    pending_restart: bool,
+    #[serde(default)]
+    tags: Tags,
+}
+
+#[derive(Deserialize)]
+struct About {
+    scope: String,
+}
+
+#[derive(Default, Deserialize)]
+struct Tags {
+    /// As the user has written it.
+    nofailover: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -61,15 +85,15 @@ impl Api {
     /// The answer to the check of a load balancer; None if there is none.
     pub async fn status(&self) -> Option<MemberStatus> {
         let response = self.get("/primary").await.ok()?;
-        let body = response.json();
-        let word = |value: &Value| Some(escape_control_chars(&clip_chars(value.as_str()?, 40)));
+        let body: HealthCheck = response.json().ok()?;
+        let word = |text: &str| escape_control_chars(&clip_chars(text, 40));
         Some(MemberStatus {
             passes_primary_check: response.status == StatusCode::OK,
-            role: word(&body["role"])?,
-            state: word(&body["state"])?,
-            needs_restart: body["pending_restart"] == true,
-            has_nofailover_tag: body["tags"]["nofailover"] == true,
-            other_scope: word(&body["patroni"]["scope"]).filter(|scope| scope != SCOPE),
+            role: word(&body.role),
+            state: word(&body.state),
+            needs_restart: body.pending_restart,
+            has_nofailover_tag: body.tags.nofailover == Some(Value::Bool(true)),
+            other_scope: (body.patroni.scope != SCOPE).then(|| word(&body.patroni.scope)),
         })
     }
 }

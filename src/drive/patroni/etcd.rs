@@ -8,25 +8,26 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::{Method, StatusCode};
-use replab_model::cluster::patroni::{DynamicConfig, EtcdKeys, Lease, SCOPE, SynchronousMode};
+use replab_model::cluster::patroni::{DynamicConfig, EtcdKeys, Lease, SCOPE};
 use replab_model::vocabulary::text::joined;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::patroni::ETCD_USER;
 use replab_pg::secret::Secret;
-use serde_json::{Value, json};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Map, Value, json};
 use tokio::net::TcpStream;
 
+use self::answers::{Entries, Entry, Login, SyncState, TimeToLive, UserList, dynamic_config};
 use super::http::{Request, Response};
 use crate::{Failure, Result};
+
+mod answers;
 
 /// The file with the key that signs tokens, in the members' working directory.
 pub const TOKEN_KEY_FILE: &str = "token.key";
 
 /// A member without a quorum never answers.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Patroni's defaults.
-const DEFAULT_TTL_S: u64 = 30;
-const DEFAULT_LOOP_WAIT_S: u64 = 10;
 
 #[derive(Debug)]
 pub struct Etcd {
@@ -37,6 +38,8 @@ pub struct Etcd {
     token: Mutex<String>,
     /// The member to ask, counted from 0. After a failure the next one is asked.
     current: AtomicUsize,
+    /// The last readable configuration. While its key is missing or damaged, each Patroni keeps that one too.
+    config: Mutex<DynamicConfig>,
 }
 
 impl Etcd {
@@ -46,6 +49,7 @@ impl Etcd {
             password,
             token: Mutex::default(),
             current: AtomicUsize::new(0),
+            config: Mutex::new(dynamic_config(&Map::new())),
         }
     }
 
@@ -113,11 +117,11 @@ impl Etcd {
             ("/v3/auth/enable", json!({})),
         ];
         for (path, body) in steps {
-            json_of(&self.post(path, "", &body).await?)?;
+            json_of::<IgnoredAny>(&self.post(path, "", &body).await?)?;
         }
 
-        let users = self.call("/v3/auth/user/list", &json!({})).await?;
-        if users["users"] != json!([ETCD_USER]) || !self.read_cluster().await?.is_empty() {
+        let UserList { users } = self.call("/v3/auth/user/list", &json!({})).await?;
+        if users != [ETCD_USER] || !self.read_cluster().await?.is_empty() {
             return Err(Failure::Other(
                 "another program has written to the lab's etcd".to_owned(),
             ));
@@ -128,55 +132,56 @@ impl Etcd {
     /// The cluster's keys.
     pub async fn keys(&self) -> Result<EtcdKeys> {
         let entries = self.read_cluster().await?;
-        let json_at = |name: &str| {
-            let text = entry(&entries, name).map(|entry| decoded(&entry["value"]));
-            serde_json::from_str::<Value>(&text.unwrap_or_default()).unwrap_or_default()
-        };
+        let lease = self.lease_of(entries.get("leader")).await?;
 
-        let sync = json_at("sync");
-        let sync_standbys = sync["sync_standby"].as_str().unwrap_or_default().split(',');
-        let request = json_at("failover");
+        let mut config = lock_ignoring_poison(&self.config);
+        if let Some(settings) = entries.json("config") {
+            *config = dynamic_config(&settings);
+        }
+
+        // To Patroni, a missing or damaged key means that there is no such standby, and no request.
+        let sync_standbys = entries.json::<SyncState>("sync").map(SyncState::standbys);
+        let request = entries.json::<Map<String, Value>>("failover");
         Ok(EtcdKeys {
-            lease: self.lease_of(entry(&entries, "leader")).await?,
-            config: dynamic_config(&json_at("config")),
-            sync_standbys: sync_standbys.filter_map(|name| name.trim().parse().ok()).collect(),
-            is_handover_requested: request.as_object().is_some_and(|fields| !fields.is_empty()),
+            lease,
+            config: config.clone(),
+            sync_standbys: sync_standbys.unwrap_or_default(),
+            is_handover_requested: request.is_some_and(|fields| !fields.is_empty()),
         })
     }
 
-    async fn lease_of(&self, leader_key: Option<&Value>) -> Result<Option<Lease>> {
+    async fn lease_of(&self, leader_key: Option<&Entry>) -> Result<Option<Lease>> {
         let Some(key) = leader_key else { return Ok(None) };
-        let Ok(holder) = decoded(&key["value"]).parse::<NodeName>() else {
+        let Ok(holder) = key.value.parse::<NodeName>() else {
             return Err(Failure::Other("the leader key names no node".to_owned()));
         };
 
-        // The answer leaves out a 0, and has -1 for a lease that has ended since.
-        let lease = self.call("/v3/lease/timetolive", &json!({"ID": key["lease"]})).await?;
-        let left_s = lease["TTL"].as_str().unwrap_or("0").parse().ok();
-        Ok(left_s.map(|left_s| Lease { holder, left_s }))
+        let lease: TimeToLive = self.call("/v3/lease/timetolive", &json!({"ID": key.lease})).await?;
+        Ok(lease.seconds_left().map(|left_s| Lease { holder, left_s }))
     }
 
     /// Ends the lease of the leader key.
     pub async fn revoke_leader_lease(&self) -> Result<()> {
         let entries = self.read_cluster().await?;
-        let key = entry(&entries, "leader").ok_or_else(|| Failure::Other("the lease has just ended".to_owned()))?;
-        self.call("/v3/lease/revoke", &json!({"ID": key["lease"]}))
+        let key = entries
+            .get("leader")
+            .ok_or_else(|| Failure::Other("the lease has just ended".to_owned()))?;
+        self.call::<IgnoredAny>("/v3/lease/revoke", &json!({"ID": key.lease}))
             .await
             .map(drop)
     }
 
     /// All entries below `/service/SCOPE/`.
-    async fn read_cluster(&self) -> Result<Vec<Value>> {
+    async fn read_cluster(&self) -> Result<Entries> {
         let range = json!({
             "key": STANDARD.encode(format!("/service/{SCOPE}/")),
             "range_end": STANDARD.encode(format!("/service/{SCOPE}0")),
         });
-        let answer = self.call("/v3/kv/range", &range).await?;
-        Ok(answer["kvs"].as_array().cloned().unwrap_or_default())
+        self.call("/v3/kv/range", &range).await
     }
 
     /// Calls a method as the lab's user. A token ends when etcd's users change, or after a while.
-    async fn call(&self, path: &str, body: &Value) -> Result<Value> {
+    async fn call<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T> {
         let token = lock_ignoring_poison(&self.token).clone();
         if !token.is_empty()
             && let Ok(answer) = json_of(&self.post(path, &token, body).await?)
@@ -185,10 +190,9 @@ impl Etcd {
         }
 
         let login = json!({"name": ETCD_USER, "password": self.password.reveal()});
-        let answer = json_of(&self.post("/v3/auth/authenticate", "", &login).await?)?;
-        let token = answer["token"].as_str().unwrap_or_default();
-        token.clone_into(&mut lock_ignoring_poison(&self.token));
-        json_of(&self.post(path, token, body).await?)
+        let Login { token } = json_of(&self.post("/v3/auth/authenticate", "", &login).await?)?;
+        lock_ignoring_poison(&self.token).clone_from(&token);
+        json_of(&self.post(path, &token, body).await?)
     }
 
     /// Sends a request to the first member that answers.
@@ -217,69 +221,10 @@ pub fn client_url(address: SocketAddr) -> String {
     format!("http://{}:{:05}", address.ip(), address.port())
 }
 
-fn json_of(response: &Response) -> Result<Value> {
+fn json_of<T: DeserializeOwned>(response: &Response) -> Result<T> {
     if response.status == StatusCode::OK {
-        Ok(response.json())
+        response.json()
     } else {
         Err(Failure::Other(format!("etcd answers: {}", response.text())))
-    }
-}
-
-/// The entry of the cluster's key with this name.
-fn entry<'a>(entries: &'a [Value], name: &str) -> Option<&'a Value> {
-    let key = format!("/service/{SCOPE}/{name}");
-    entries.iter().find(|entry| decoded(&entry["key"]) == key)
-}
-
-fn decoded(base64: &Value) -> String {
-    let bytes = STANDARD.decode(base64.as_str().unwrap_or_default());
-    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
-}
-
-/// Reads the values as Patroni does: a number or a boolean may also be written as a text.
-fn dynamic_config(config: &Value) -> DynamicConfig {
-    let word = |name: &str| match &config[name] {
-        Value::String(text) => text.to_ascii_lowercase(),
-        other @ (Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
-            other.to_string()
-        }
-    };
-    let is_on = |name: &str| ["on", "true", "yes", "1"].contains(&word(name).as_str());
-    let synchronous_mode = if word("synchronous_mode") == "quorum" {
-        SynchronousMode::Quorum
-    } else if is_on("synchronous_mode") {
-        SynchronousMode::On
-    } else {
-        SynchronousMode::Off
-    };
-
-    DynamicConfig {
-        ttl_s: word("ttl").parse().unwrap_or(DEFAULT_TTL_S),
-        loop_wait_s: word("loop_wait").parse().unwrap_or(DEFAULT_LOOP_WAIT_S),
-        synchronous_mode,
-        is_strict: is_on("synchronous_mode_strict"),
-        has_failsafe_mode: is_on("failsafe_mode"),
-        is_paused: is_on("pause"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn settings_are_read_however_people_spell_them() {
-        let config =
-            dynamic_config(&json!({"ttl": "25", "synchronous_mode": "Quorum", "failsafe_mode": "on", "pause": true}));
-        let expected = DynamicConfig {
-            ttl_s: 25,
-            loop_wait_s: 10,
-            synchronous_mode: SynchronousMode::Quorum,
-            is_strict: false,
-            has_failsafe_mode: true,
-            is_paused: true,
-        };
-        assert_eq!(config, expected);
-        assert_eq!(dynamic_config(&Value::Null).synchronous_mode, SynchronousMode::Off);
     }
 }

@@ -11,6 +11,7 @@ use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
 use replab_model::vocabulary::text::{clip_chars, escape_control_chars};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -40,9 +41,9 @@ pub struct Response {
 }
 
 impl Response {
-    /// Null unless the body is JSON.
-    pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
+    /// The body as JSON. Fails if a field that `T` requires is missing.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_slice(&self.body).map_err(|_| Failure::Other(format!("unexpected answer: {}", self.text())))
     }
 
     /// The body, made safe for a terminal.

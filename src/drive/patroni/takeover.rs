@@ -14,9 +14,9 @@ use replab_model::vocabulary::terms::Stream;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::conf::Setting;
 use replab_pg::patroni::{self as config, MemberConfig};
+use replab_pg::polling::Polling;
 use replab_pg::sql;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
 
 use super::api::Api;
 use super::etcd::{Etcd, TOKEN_KEY_FILE};
@@ -176,15 +176,14 @@ pub(super) async fn wait_for<F: Future<Output = bool>>(
     is_done: impl Fn() -> F,
 ) -> Result<()> {
     let services = lab.runtime.services()?;
-    let deadline = Instant::now() + SERVICE_TIMEOUT;
+    let polling = Polling::new(SERVICE_TIMEOUT, POLL_INTERVAL);
     while !is_done().await {
         let has_ended = !services.is_up(service);
-        if has_ended || Instant::now() >= deadline {
+        if has_ended || !polling.retry().await {
             let quote = lab.without_secrets(&fatal_error_in(&services.log_of_last_run(service)).join(" "));
             let what = if has_ended { "has ended" } else { failure };
             return Err(Failure::Other(format!("{service} {what}. Its log says: {quote}")));
         }
-        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

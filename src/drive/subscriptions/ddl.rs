@@ -353,7 +353,7 @@ async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
         )
     } else {
         match session.query(&ddl::check_replica_identity(table)).await {
-            Err(failure @ (Failure::BrokenStandby(_) | Failure::Other(_))) => {
+            Err(failure @ (Failure::BrokenStandby(_) | Failure::Control(_) | Failure::Other(_))) => {
                 format!("{failure}. It needs a primary key that isn't deferrable, or another usable REPLICA IDENTITY")
             }
             checked => return checked.map(drop),

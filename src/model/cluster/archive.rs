@@ -16,7 +16,7 @@ use crate::{Fault, Group, Model};
 
 pub mod archiver;
 pub mod listing;
-pub mod reports;
+pub(crate) mod reports;
 pub mod restorable;
 pub mod segment;
 
@@ -76,12 +76,12 @@ impl Archive {
     }
 
     /// Whether the lab has never had anything to do with an archive.
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
 
     /// The store's size limit, in bytes.
-    pub fn limit_bytes(&self) -> u64 {
+    pub(crate) fn limit_bytes(&self) -> u64 {
         self.limit.unwrap_or(DEFAULT_LIMIT_BYTES)
     }
 }
@@ -115,7 +115,7 @@ impl Group {
 
 impl Model<'_> {
     /// Why the store accepts no more files, and what helps; None if it has space.
-    pub fn why_store_is_full(self) -> Option<String> {
+    pub(crate) fn why_store_is_full(self) -> Option<String> {
         let size = self.archive.store.total_bytes();
         let limit = self.archive.limit_bytes();
         if size >= limit {

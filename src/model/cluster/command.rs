@@ -9,8 +9,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::journal::Actor;
 use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
-use crate::vocabulary::journal::Actor;
 
 pub mod action;
 mod archive;

@@ -2,11 +2,11 @@
 
 pub(crate) mod client_failover;
 pub mod detector;
-pub mod downtime;
+pub(crate) mod downtime;
 pub mod election;
 pub mod handover;
 pub(crate) mod late_standbys;
 pub mod lineage;
 pub(crate) mod poll_standbys;
 pub(crate) mod promotion;
-pub mod promotion_check;
+pub(crate) mod promotion_check;

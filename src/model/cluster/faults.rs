@@ -135,6 +135,15 @@ impl Model<'_> {
         stopped.map(|(service, state)| Fault::Service(service, state)).collect()
     }
 
+    /// Whether a Patroni is down or frozen, and its PostgreSQL is too.
+    pub(crate) fn is_stopped_with_node(self, member: &Member) -> bool {
+        self.node(&member.name).is_some_and(|node| match member.process {
+            ServiceState::Running => false,
+            ServiceState::Frozen => node.is_frozen(),
+            ServiceState::Down => node.is_down(),
+        })
+    }
+
     /// The faults of the whole lab, those of [`Self::faults`] first.
     pub fn lab_faults(self) -> Vec<Fault> {
         let others = self
@@ -180,17 +189,6 @@ impl Group {
                 PauseReason::Target => Some(Fault::AtRecoveryTarget(n.name.clone())),
                 PauseReason::Unknown => None,
             },
-        })
-    }
-}
-
-impl<'a> Model<'a> {
-    /// Whether a Patroni is down or frozen, and its PostgreSQL is too.
-    pub(crate) fn is_stopped_with_node(self, member: &Member) -> bool {
-        self.node(&member.name).is_some_and(|node| match member.process {
-            ServiceState::Running => false,
-            ServiceState::Frozen => node.is_frozen(),
-            ServiceState::Down => node.is_down(),
         })
     }
 }

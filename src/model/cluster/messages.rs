@@ -28,6 +28,7 @@ use crate::cluster::work::readers::{ReadPulse, ReadTargets};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
 use crate::lessons::script::{GoalQuery, QueryRun, Script};
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
 use crate::{ExactStep, Lsn, NodeName, OpId};
 
@@ -264,7 +265,7 @@ pub struct HandoverResult {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OpOutcome {
     /// The result, or why it failed.
-    pub result: Result<OpOutput, String>,
+    pub result: Result<OpOutput, ErrorReport>,
     /// The exact steps (SQL, file lines, engine calls), in order.
     pub steps: Vec<ExactStep>,
 }

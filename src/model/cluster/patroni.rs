@@ -316,7 +316,7 @@ impl Patroni {
     }
 
     /// A node whose Patroni answers, the leader if it does.
-    pub fn answering_node(&self) -> Option<&NodeName> {
+    pub(crate) fn answering_node(&self) -> Option<&NodeName> {
         let answering = self.members.iter().filter(|member| member.status.is_some());
         let member = answering.min_by_key(|member| !self.passes_primary_check(&member.name))?;
         Some(&member.name)

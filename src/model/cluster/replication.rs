@@ -3,8 +3,8 @@
 mod lag;
 mod rule_description;
 pub mod status;
-pub mod sync_candidates;
+pub(crate) mod sync_candidates;
 pub mod sync_rule;
 pub mod takeover;
 pub mod waiting_commits;
-pub mod wal_senders;
+pub(crate) mod wal_senders;

@@ -182,7 +182,7 @@ impl RecoveryLog {
     }
 
     /// The first of `b1`, `b2` and so on that no backup has.
-    pub fn next_backup_name(&self) -> Option<BackupName> {
+    pub(crate) fn next_backup_name(&self) -> Option<BackupName> {
         let mut names = (1..=self.backups.len() + 1).filter_map(|n| format!("b{n}").parse().ok());
         names.find(|name| self.backup(name).is_none())
     }
@@ -193,7 +193,7 @@ impl RecoveryLog {
     }
 
     /// The lab's time at a time of the servers; its start for any earlier one. None before their clock was read.
-    pub fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
+    pub(crate) fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
         let elapsed_us = clock_us.saturating_sub(self.epoch_us?);
         Some(Stamp(u64::try_from(elapsed_us).unwrap_or(0)))
     }
@@ -252,7 +252,7 @@ pub(crate) fn follow_store(model: &mut ModelMut) {
 
 impl Group {
     /// The restore that a node's data came from, if it is a restored copy.
-    pub fn restore_of(&self, node: &Node) -> Option<&Restore> {
+    pub(crate) fn restore_of(&self, node: &Node) -> Option<&Restore> {
         self.recovery
             .restores
             .iter()

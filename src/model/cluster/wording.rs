@@ -2,26 +2,22 @@
 
 use crate::cluster::failover::downtime;
 use crate::cluster::failover::lineage::HistoryEntry;
+use crate::cluster::journal::Tone;
 use crate::cluster::nodes::sample::{LockWait, OtherSlots, SlotRow};
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
-use crate::vocabulary::journal::Tone;
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::WalStatus;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Model, Node, NodeName};
 
 /// For a running node that can't be queried, with the error of the server or the operating system.
-pub fn describe_unreachable_node(name: &NodeName, why: &str) -> String {
-    if why.contains("53300") {
-        return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");
-    }
-
-    // 57P03 is cannot_connect_now: the server starts or shuts down.
-    let what = if !why.contains("57P03") {
-        "does not answer SQL"
-    } else if why.contains("shutting down") {
-        "does not accept connections any more"
-    } else {
-        "does not accept connections yet"
+pub fn describe_unreachable_node(name: &NodeName, why: &ErrorReport) -> String {
+    let what = match why.sqlstate() {
+        Some("53300") => "has too many connections: the lab can't open a session to monitor it",
+        // This is cannot_connect_now. Only the server's message says whether it starts or shuts down.
+        Some("57P03") if why.message.contains("shutting down") => "does not accept connections any more",
+        Some("57P03") => "does not accept connections yet",
+        _ => "does not answer SQL",
     };
     format!("{name} {what} ({why})")
 }
@@ -93,7 +89,7 @@ fn describe_divergence_fix(model: Model, name: &NodeName) -> String {
 /// How a standby's history differs from its upstream's, by the timelines that the lab has seen, else by its log.
 pub fn describe_divergence(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let nodes = model.node(name).zip(model.node(upstream));
-    if nodes.is_some_and(|(node, upstream)| model.has_diverged_from(node, upstream)) {
+    if nodes.is_some_and(|(node, upstream)| model.has_other_history_than(node, upstream)) {
         describe_histories(model, name, upstream)
     } else {
         describe_wal_past_fork(model, name, upstream)

@@ -1,15 +1,15 @@
 //! What clients write and read, and what became of it.
 
-pub mod acked_wal;
+pub(crate) mod acked_wal;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod comparison;
-pub mod durability_guarantee;
+pub(crate) mod durability_guarantee;
 pub mod exam;
 pub mod history;
 pub mod ledger;
 pub mod loss;
-pub mod missing_wal;
+pub(crate) mod missing_wal;
 pub mod node_rows;
 pub(crate) mod read_routing;
 pub mod readers;

@@ -4,10 +4,10 @@ use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::archive::{ArchiveMode, ONE_GROUP_ONLY};
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{ArchiveAction, ArchiveCommand, CommandOrigin};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::{format_bytes, joined};
 use crate::{Fault, Model, ModelMut, Node, NodeName};
 

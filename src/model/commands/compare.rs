@@ -2,12 +2,12 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{Command, CommandOrigin, CompareCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
 use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut, Node, NodeName};
 
 impl CommandHandler for CompareCommand {

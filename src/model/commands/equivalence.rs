@@ -4,8 +4,10 @@ use crate::cluster::command::{
     ArchiveCommand, Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PatroniCommand,
     PatroniSetting, PowerAction, RestoreCommand, RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
+use crate::cluster::log::events::LogEvent;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::is_streaming;
+use crate::vocabulary::sql::{self, TokenKind};
 use crate::{Lab, Model, Node, NodeName, Stamp};
 
 impl Command {
@@ -60,12 +62,12 @@ impl Command {
 
     /// Whether it is SQL or a shell command: people also run these on servers of their own, and the lab can't foresee
     /// their effect.
-    pub fn is_by_hand(&self) -> bool {
+    pub(crate) fn is_by_hand(&self) -> bool {
         self.sql().is_some() || self.shell_script().is_some()
     }
 
     /// Whether it has SQL that its author wrote.
-    pub fn carries_sql(&self) -> bool {
+    pub(crate) fn carries_sql(&self) -> bool {
         matches!(
             self.split_group().1,
             Self::Lab(LabCommand::Sql(_)) | Self::Subscriptions(SubscriptionCommand::Ddl(_))
@@ -81,7 +83,7 @@ impl Command {
     }
 
     /// Whether [`Self::is_in_effect`] can recognise it.
-    pub fn has_observable_effect(&self) -> bool {
+    pub(crate) fn has_observable_effect(&self) -> bool {
         let command = self.split_group().1;
         let is_restart = matches!(command, Self::Node(NodeCommand::PowerAction(PowerAction::Restart, _)));
         let is_lag_limit = matches!(
@@ -111,7 +113,7 @@ impl Command {
     /// clean stop leave the same state: the node's log after `since`, and the learner's `last_command`, tell them
     /// apart.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others are recognised as commands")]
-    pub fn is_in_effect(&self, lab: &Lab, since: Stamp, last_command: Option<&str>) -> Option<bool> {
+    pub(crate) fn is_in_effect(&self, lab: &Lab, since: Stamp, last_command: Option<&str>) -> Option<bool> {
         let (group, command) = self.split_group();
         let facts = command.facts();
         let name = facts.creates.as_ref().or(facts.names.first());
@@ -126,7 +128,10 @@ impl Command {
         let was_last_command = |power: PowerAction, node: &Node| {
             last_command == Some(power.command_for(node.name.clone()).to_string().as_str())
         };
-        let logged = |node: &Node, part: &str| node.logs.iter().any(|l| l.at >= since && l.line.text.contains(part));
+        let was_shut_down = |node: &Node, mode| {
+            let mut recent = node.logs.iter().filter(|entry| entry.at >= since);
+            recent.any(|entry| entry.line.event() == Some(LogEvent::ShutdownRequested(mode)))
+        };
         let is_paused = |node: &Node| match &node.sample {
             Some(sample) if node.is_responding() => Some(sample.replay_paused),
             _ => None,
@@ -146,11 +151,11 @@ impl Command {
                 PowerAction::Kill => node_is(&|n| {
                     n.is_down()
                         && !was_last_command(PowerAction::Stop, n)
-                        && !logged(n, "received fast shutdown")
-                        && !logged(n, "received smart shutdown")
+                        && !was_shut_down(n, "fast")
+                        && !was_shut_down(n, "smart")
                 }),
                 PowerAction::Stop => node_is(&|n| {
-                    n.is_down() && !was_last_command(PowerAction::Kill, n) && !logged(n, "received immediate shutdown")
+                    n.is_down() && !was_last_command(PowerAction::Kill, n) && !was_shut_down(n, "immediate")
                 }),
                 PowerAction::Start | PowerAction::Thaw => node_is(&Node::is_responding),
                 PowerAction::Freeze => node_is(&Node::is_frozen),
@@ -217,49 +222,17 @@ impl Command {
     }
 }
 
-/// A statement without what makes no difference to PostgreSQL: case and extra whitespace outside quotes, and the last
-/// semicolon.
-fn normalize_sql(sql: &str) -> String {
-    let is_word = |c: char| c.is_alphanumeric() || "_'\"".contains(c);
-    let mut out = String::new();
-    let mut closing_quote = None;
-    let mut after_space = false;
-    let mut rest = sql.trim().trim_end_matches(';');
-
-    while let Some(c) = rest.chars().next() {
-        // `$tag$` quotes like an apostrophe.
-        let tag_len = dollar_quote_tag_len(rest);
-        let (token, after) = rest.split_at(tag_len.unwrap_or(c.len_utf8()));
-        rest = after;
-
-        if let Some(quote) = closing_quote {
-            if quote == token {
-                closing_quote = None;
-            }
-            out.push_str(token);
-        } else if c.is_whitespace() {
-            after_space = true;
-        } else {
-            if after_space && is_word(c) && out.ends_with(is_word) {
-                out.push(' ');
-            }
-            after_space = false;
-            if tag_len.is_some() || "'\"".contains(c) {
-                closing_quote = Some(token);
-            }
-            out.push_str(&token.to_ascii_lowercase());
-        }
-    }
-    out
-}
-
-/// The length in bytes of the `$tag$` that the text begins with, if it begins with one.
-fn dollar_quote_tag_len(text: &str) -> Option<usize> {
-    let after_name = text
-        .strip_prefix('$')?
-        .trim_start_matches(|c: char| c.is_alphabetic() || c == '_');
-    let after_tag = after_name.strip_prefix('$')?;
-    Some(text.len() - after_tag.len())
+/// A statement without what makes no difference to PostgreSQL: comments, case and whitespace outside quotes, and the
+/// last semicolon.
+fn normalize_sql(text: &str) -> Vec<String> {
+    let normalize = |(kind, token): (TokenKind, &str)| match kind {
+        TokenKind::Whitespace | TokenKind::Comment => None,
+        TokenKind::String | TokenKind::QuotedName => Some(token.to_owned()),
+        TokenKind::Other => Some(token.to_ascii_lowercase()),
+    };
+    sql::tokens(text.trim().trim_end_matches(';'))
+        .filter_map(normalize)
+        .collect()
 }
 
 impl SyncRule {

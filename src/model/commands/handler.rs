@@ -4,9 +4,9 @@ use std::ops::Deref;
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::patroni::managed::ManagedCommand;
-use crate::vocabulary::journal::Tone;
 use crate::{Group, Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.

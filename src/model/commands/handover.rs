@@ -6,6 +6,7 @@ use crate::cluster::command::{CommandOrigin, HandoverCommand, PowerAction, Prima
 use crate::cluster::failover::detector::{AutoFailover, FailoverCause};
 use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::failover::{poll_standbys, promotion};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, OpOutput};
 use crate::cluster::nodes::sample::{NodeState, Role};
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
@@ -15,7 +16,6 @@ use crate::commands::checks::{
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::commands::restore;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::format_bytes;
 use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
@@ -79,7 +79,7 @@ impl CommandHandler for HandoverCommand {
             // A standby that is behind another may be promoted; the journal warns.
             Self::Promote(node) => {
                 if let Some(ahead) = model.promotion_warning(node, |bytes| format!("{bytes} bytes")) {
-                    model.log(Actor::Lab, Tone::Warn, ahead);
+                    model.log(EntryKind::StandbyAhead, Tone::Warn, ahead);
                 }
                 op.unsafe_election = model.promotion_loss_risk(node, None);
             }
@@ -231,7 +231,7 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
     let primary = model
         .primary_node()
         .ok_or("there is no primary to replace; `promote` a standby")?;
-    let is_candidate = |n: &&Node| n.is_standby() && !model.has_diverged_from_primary(n);
+    let is_candidate = |n: &&Node| n.is_standby() && !model.has_other_history_than_primary(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(is_candidate).collect();
 
     if standbys.is_empty() {

@@ -4,13 +4,13 @@
 use crate::cluster::command::action::Action;
 use crate::cluster::command::patroni::repair_command;
 use crate::cluster::command::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::messages::Effect;
 use crate::cluster::network::links::Links;
 use crate::cluster::patroni::Service;
 use crate::commands::requests::{Accepted, start_or_defer_command};
 use crate::diagnosis::problems::{Cause, Problem, ProblemState};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Fault, Group, Model, ModelMut, Node, NodeName};
 
 /// The command that repairs a node's fault, or why `heal` leaves the node as it is. None for links, and for a node that
@@ -90,7 +90,9 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
         .filter_map(|fault| repair_of(model.view(), fault))
         .collect();
     if model.number == 0 {
-        model.shared.announce(origin.into(), Tone::Plain, "heal", Vec::new());
+        model
+            .shared
+            .add_entry(JournalEntry::new(EntryKind::Command(Command::HEAL), Tone::Plain, "heal").by(origin.into()));
     }
 
     let entry = model.shared.journal.total_entries_written().checked_sub(1);
@@ -102,14 +104,14 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
             ),
             None => (Tone::Plain, "there is no fault to heal".to_owned()),
         };
-        model.shared.announce(Actor::Lab, tone, text, Vec::new());
+        model.shared.log(EntryKind::CommandDone(Command::HEAL), tone, text);
     }
 
     if model.patroni.is_none() {
         report_orphaned_standbys(model);
     }
     for why in repairs.iter().filter_map(|repair| repair.as_ref().err()) {
-        model.log(Actor::Lab, Tone::Warn, why.clone());
+        model.log(EntryKind::NotHealed, Tone::Warn, why.clone());
     }
 
     let mut ids = Vec::new();
@@ -133,7 +135,11 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
                 effects.extend(repair_effects);
             }
             Err(why) => {
-                model.log(Actor::Lab, Tone::Bad, format!("{fix}: {why}"));
+                model.log(
+                    EntryKind::CommandRefused(fix.clone()),
+                    Tone::Bad,
+                    format!("{fix}: {why}"),
+                );
                 refused = Some(why);
             }
         }
@@ -172,7 +178,7 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
     }
 
     for text in texts {
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::NotHealed, Tone::Warn, text);
     }
 }
 

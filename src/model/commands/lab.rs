@@ -2,6 +2,7 @@
 
 use crate::cluster::command::action::{Action, SqlRights};
 use crate::cluster::command::{CommandOrigin, LabCommand, Sql};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sql_result::{SqlResult, summarize_result};
 use crate::cluster::nodes::topology::lab_identity_text;
@@ -11,7 +12,7 @@ use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use crate::commands::checks::require_node;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
+use crate::vocabulary::durations::format_seconds;
 use crate::vocabulary::text::count_with_noun;
 use crate::{LabStage, Model, ModelMut, NodeName, Op, OpId};
 
@@ -131,10 +132,10 @@ impl CommandHandler for LabCommand {
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
             (Self::Reset, _) => {
-                let seconds = model.shared.now.ms_since(ended.op.since) as f64 / 1e3;
+                let seconds = format_seconds(model.shared.now.ms_since(ended.op.since));
                 (
                     Tone::Good,
-                    format!("the lab is back in its initial state after {seconds:.1} s"),
+                    format!("the lab is back in its initial state after {seconds}"),
                 )
             }
             (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),

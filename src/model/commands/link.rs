@@ -3,11 +3,11 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, LinkCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
 use crate::cluster::nodes::sample::NodeState;
 use crate::commands::checks::require_node;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::singular_or_plural;
 use crate::{Model, ModelMut, Node};
 

@@ -3,6 +3,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, MemberCommand};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::NodeState;
@@ -10,7 +11,6 @@ use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_primary, require_running, require_unused_name,
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
 mod follow;
@@ -199,7 +199,7 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     model.writer.follows = true;
     model.group.writer.plan.target.clone_from(&model.group.primary);
     model.log(
-        Actor::Lab,
+        EntryKind::WriterTarget,
         Tone::Plain,
         "the writer follows the primary again: its target is gone",
     );

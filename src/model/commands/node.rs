@@ -3,6 +3,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sample::{NodeState, SenderRow};
 use crate::cluster::replication::wal_senders::{SenderMatch, has_name};
@@ -11,7 +12,6 @@ use crate::commands::checks::{
     unknown_state_error,
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Model, ModelMut, Node, NodeName};
 

@@ -5,12 +5,12 @@ use crate::cluster::command::action::Action;
 use crate::cluster::command::{
     CommandOrigin, EtcdMembers, PatroniAction, PatroniCommand, PatroniSetting, ServiceAction, ShellLine,
 };
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::patroni::{Patroni, Service, ServiceState};
 use crate::commands::checks::{require_node, require_running, require_up};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut, NodeName};
 
 use ServiceAction::{Freeze, Kill, Start, Stop, Thaw};

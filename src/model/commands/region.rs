@@ -2,10 +2,10 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, RegionAction, RegionCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::network::links::LinkFaultKind;
 use crate::cluster::nodes::topology::RegionName;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::units::{TIMES, format_exact};
 use crate::{Model, ModelMut};
 

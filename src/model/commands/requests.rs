@@ -2,11 +2,11 @@
 //! command wrongly, the command waits for the next sample.
 
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
 use crate::commands::handler::{self, Started, ValidationResult};
 use crate::commands::heal;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, Op, OpId};
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
@@ -17,7 +17,11 @@ pub fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Eff
     match start_or_defer_command(model, command.clone(), CommandOrigin::Lab) {
         Ok((_, effects)) => effects,
         Err(why) => {
-            model.log(Actor::Lab, Tone::Bad, format!("{command}: {why}"));
+            model.log(
+                EntryKind::CommandRefused(command.clone()),
+                Tone::Bad,
+                format!("{command}: {why}"),
+            );
             Vec::new()
         }
     }
@@ -80,7 +84,14 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
             Err(why) => {
                 // A lesson reports the failure of its own step.
                 if op.origin != CommandOrigin::Script {
-                    model.log(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
+                    model.add_entry(
+                        JournalEntry::new(
+                            EntryKind::CommandRefused(command.clone()),
+                            Tone::Bad,
+                            format!("{command}: {why}"),
+                        )
+                        .by(op.origin.into()),
+                    );
                 }
                 model.shared.record_result(id, Some(why));
             }
@@ -103,7 +114,9 @@ pub fn start_admitted_command(
     let handler = handler::handler_of(model, &command);
     let action = match handler.start(model, origin)? {
         Started::Immediate(sentence, effects) => {
-            model.log_command(&command, origin.into(), Tone::Plain, sentence, Vec::new());
+            model.add_command_entry(
+                JournalEntry::new(EntryKind::Command(command.clone()), Tone::Plain, sentence).by(origin.into()),
+            );
             return Ok((Vec::new(), effects));
         }
         Started::Reported => return Ok((Vec::new(), Vec::new())),
@@ -115,9 +128,11 @@ pub fn start_admitted_command(
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
     let is_retry = origin == CommandOrigin::Script && model.shared.is_retrying_statement();
     let entry = if is_retry {
-        model.shared.journal.last_with(&command.to_string())
+        model.shared.journal.last_of_kind(&EntryKind::Command(command.clone()))
     } else {
-        model.log_command(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
+        model.add_command_entry(
+            JournalEntry::new(EntryKind::Command(command.clone()), Tone::Plain, command.to_string()).by(origin.into()),
+        );
         model.shared.journal.total_entries_written().checked_sub(1)
     };
 

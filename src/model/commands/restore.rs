@@ -2,6 +2,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, RestoreCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::restore::plan::{DiskSpace, RestoreAction};
@@ -12,7 +13,6 @@ use crate::commands::checks::{
     require_unused_name,
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::format_bytes;
 use crate::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 

@@ -2,12 +2,12 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, RuleCommand};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::network::links::LinkEnd;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::require_primary;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::terms::SyncState;
 use crate::vocabulary::text::count_with_noun;
 use crate::{Model, ModelMut, NodeName, Op, OpId};
@@ -118,7 +118,7 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
     }
 
     for (tone, text) in warnings {
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::UnknownNameInRule, tone, text);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, SharedRowsCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::topology::GroupName;
@@ -12,12 +13,11 @@ use crate::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionSt
 use crate::commands::checks::require_idle_subscriptions;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::commands::subscriptions::subscribed_primaries;
-use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut};
 
 impl SharedRowsCommand {
     /// The table whose rows it is about.
-    pub fn table_name(&self) -> &str {
+    pub(crate) fn table_name(&self) -> &str {
         let named = match self {
             Self::Diff { table, .. } | Self::Resolve { table, .. } => table.as_deref(),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => None,

@@ -2,10 +2,10 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, ShellCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::OpOutput;
 use crate::commands::checks::{require_no_pending_start, require_node};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut};
 
 impl CommandHandler for ShellCommand {

@@ -2,13 +2,13 @@
 
 use crate::cluster::command::action::{Action, SqlRights};
 use crate::cluster::command::{CommandOrigin, SubscriptionCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::topology::{GroupName, Subscription};
 use crate::cluster::primaries::shared_rows::ConflictPolicy;
 use crate::cluster::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
 use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::{Lsn, Model, ModelMut, NodeName};
 
 impl CommandHandler for SubscriptionCommand {

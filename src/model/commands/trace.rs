@@ -2,11 +2,11 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{Command, CommandOrigin, TraceCommand};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::network::links::{DirectionFaults, LinkEnd};
 use crate::cluster::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
 use crate::commands::checks::{require_no_handover, require_primary};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, NodeName};
 
 /// How many traces are kept: the last two can be compared.
@@ -116,7 +116,7 @@ pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
     if let Some(last) = last {
         if !is_running && last.outcome != trace.outcome {
             let (tone, text) = journal_message(model.view(), &trace);
-            model.log(Actor::Lab, tone, text);
+            model.log(EntryKind::Trace, tone, text);
         }
         model.shared.traces.pop();
     } else if !is_running {

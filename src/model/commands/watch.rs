@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, WatchCommand};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::watch::Watch;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::joined;
 use crate::{Model, ModelMut};
 

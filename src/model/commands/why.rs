@@ -1,10 +1,10 @@
 //! `why`: the state of nodes, with the evidence, the explanation and the next step for each problem.
 
 use crate::cluster::command::{CommandOrigin, WhyCommand};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::commands::checks::require_node;
 use crate::commands::handler::{CommandHandler, Started, ValidationResult};
 use crate::diagnosis::explanation::{Diagnosis, NodeStatus};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut};
 
 impl WhyCommand {
@@ -25,7 +25,9 @@ impl CommandHandler for WhyCommand {
     }
 
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
-        model.log(origin.into(), Tone::Plain, self.to_string());
+        model.add_entry(
+            JournalEntry::new(EntryKind::Command(self.clone().into()), Tone::Plain, self.to_string()).by(origin.into()),
+        );
         let is_from_learner = matches!(origin, CommandOrigin::User | CommandOrigin::External(_));
         if is_from_learner {
             model.shared.record_why();
@@ -42,7 +44,7 @@ impl CommandHandler for WhyCommand {
         }
 
         for text in texts {
-            model.log(Actor::Lab, Tone::Plain, text);
+            model.log(EntryKind::CommandDone(self.clone().into()), Tone::Plain, text);
         }
         Ok(Started::Reported)
     }

@@ -143,7 +143,7 @@ impl Lab {
 
 impl<'a> Model<'a> {
     /// The state of one node.
-    pub fn status_of(self, node: &'a Node) -> NodeStatus {
+    pub(crate) fn status_of(self, node: &'a Node) -> NodeStatus {
         let role = if node.is_restored {
             Some("restored copy")
         } else if node.is_primary() {

@@ -134,7 +134,7 @@ impl<'a> Model<'a> {
             return None;
         }
 
-        let why = node.unreachable.as_ref().map(|(_, why)| why.as_str());
+        let why = node.unreachable.as_ref().map(|(_, why)| why.message.as_str());
         if let Some(why) = why.filter(|why| find_client_error(why).is_some_and(|known| !known.may_pass)) {
             return Some((ProblemState::NoAnswer, Cause::ClientError(why)));
         }
@@ -159,9 +159,7 @@ impl<'a> Model<'a> {
     /// The problem of a standby that gets no WAL from its upstream.
     fn stream_problem(self, node: &'a Node) -> Option<(ProblemState, Cause<'a>)> {
         let error = node.errors.last(Activity::Streaming);
-        let upstream = self.group.upstream_of(node);
-        let has_diverged = upstream.is_some_and(|upstream| self.has_diverged_from(node, upstream));
-        if node.reported.forked || has_diverged {
+        if self.has_diverged(node) {
             let cause = self.command_changing(node).map_or(Cause::OwnHistory, Cause::Command);
             return Some((ProblemState::Diverged, cause));
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::failover::handover::Handover;
 use crate::cluster::work::ledger::{Ack, IdRange, WriteIds, ids_difference, ids_intersection, ids_union};
 use crate::cluster::work::verdict::Verification;
-use crate::vocabulary::text::format_micros;
+use crate::vocabulary::durations::format_micros;
 use crate::{LabStage, Model, ModelMut, NodeName, Stamp};
 
 pub mod acks;
@@ -134,7 +134,7 @@ pub(crate) fn record_changes(model: &mut ModelMut) {
 
 impl IncidentLog {
     /// See [`AckLog::writes_until`].
-    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+    pub(crate) fn writes_until(&self, at: Stamp) -> WriteIds {
         self.acks.writes_until(at)
     }
 
@@ -147,7 +147,7 @@ impl IncidentLog {
 
     /// The longest time without an acknowledged write since the cluster was built, in milliseconds. Commits that only
     /// waited for a standby don't count, unless they still wait.
-    pub fn longest_outage_ms(&self) -> u64 {
+    pub(crate) fn longest_outage_ms(&self) -> u64 {
         let of_run = self.outages.iter().filter(|outage| Some(outage.from) >= self.run_start);
         let ended = of_run.map(|outage| outage.to.ms_since(outage.from));
         let is_out = self.lanes.iter().any(|lane| lane.state().is_outage());

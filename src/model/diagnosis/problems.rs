@@ -115,7 +115,7 @@ impl Problem<'_> {
 
     /// Whether the header needs a badge for it. The others show as a fault, as a warning about the archive or the leader
     /// key, or as a command in progress; or they aren't broken.
-    pub fn needs_badge(&self) -> bool {
+    pub(crate) fn needs_badge(&self) -> bool {
         let is_shown_as_fault = match self.cause {
             Cause::Command(_) | Cause::LinkFault | Cause::EtcdFault | Cause::PeerUnavailable => true,
             Cause::Paused(_) => !self.node.is_restored,

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::sample::Sample;
 use crate::diagnosis::health::RECENT_ERROR_MS;
 use crate::diagnosis::problems::{Cause, Problem, ProblemState};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lab, Model, ModelMut, Node, NodeName, Stamp};
 
 /// A problem that lasts this long is reported. A standby's first attempt to connect often fails.
@@ -49,7 +49,7 @@ pub fn report_causes(model: &mut ModelMut) {
         model.nodes[index].reported.problems = ongoing;
         // On a small screen an entry with `Tone::Bad` is shown whole, and this one would cover the cluster.
         for text in texts {
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::Cause(model.nodes[index].name.clone()), Tone::Warn, text);
         }
     }
 }

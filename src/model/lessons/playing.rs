@@ -18,10 +18,10 @@ pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
 pub use your_turn::{on_shell_opened, on_user_command};
 
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
 use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
@@ -85,7 +85,9 @@ impl<'a> LessonRunner<'a> {
     }
 
     fn log_to_journal(&mut self, tone: Tone, text: impl Into<String>) {
-        self.lab.log(Actor::Script, tone, text);
+        self.lab
+            .shared
+            .add_entry(JournalEntry::new(EntryKind::Lesson, tone, text).by(Actor::Script));
     }
 
     fn play_until_blocked(&mut self) {

@@ -81,7 +81,7 @@ impl StepProgress {
     }
 
     /// The index of the current command or attempt.
-    pub fn command_or_attempt_index(&self) -> usize {
+    pub(crate) fn command_or_attempt_index(&self) -> usize {
         if let Self::Running { index, .. } = self {
             *index
         } else {
@@ -90,7 +90,7 @@ impl StepProgress {
     }
 
     /// The operations of the current command or attempt, once submitted.
-    pub fn submitted_ops(&self) -> Option<&[OpId]> {
+    pub(crate) fn submitted_ops(&self) -> Option<&[OpId]> {
         if let Self::Running { ops, .. } = self {
             ops.as_deref()
         } else {
@@ -296,12 +296,12 @@ impl Script {
     }
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
-    pub fn later_step_checks_sql_result(&self) -> bool {
+    pub(crate) fn later_step_checks_sql_result(&self) -> bool {
         self.later_step_checks(&["sqlstate", "sql_value", "sql_rows"])
     }
 
     /// Whether the SQL of the current step is meant to fail, or may.
-    pub fn expects_sql_error(&self) -> bool {
+    pub(crate) fn expects_sql_error(&self) -> bool {
         let Some(step) = self.current_step() else { return false };
         let has_error = step.query().is_some_and(|query| query.expected.error.is_some());
         has_error || step.refused.is_some() || step.may_fail || self.later_step_checks(&["sqlstate", "session_error"])
@@ -364,7 +364,7 @@ impl Script {
     }
 
     /// The current step if it is a text, else the last text before it.
-    pub fn latest_text_index(&self) -> Option<usize> {
+    pub(crate) fn latest_text_index(&self) -> Option<usize> {
         self.steps
             .iter()
             .take(self.current_index() + 1)

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::journal::JournalEntry;
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::lessons::condition::{Condition, Metric, QuantityValue};
 use crate::lessons::script::{Script, Step, StepProgress};
-use crate::vocabulary::journal::JournalEntry;
 use crate::{Lab, Model, Shared};
 
 impl Lab {

@@ -2,26 +2,24 @@
 
 use crate::cluster::archive::reports as archive_reports;
 use crate::cluster::failover::{late_standbys, poll_standbys};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
 use crate::cluster::nodes::node::SampledPosition;
-use crate::cluster::nodes::sample::{
-    LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow,
-};
-use crate::cluster::nodes::standby_settings::Shortfall;
-use crate::cluster::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
+use crate::cluster::nodes::sample::{LockWait, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
+use crate::cluster::nodes::{clean_stop, lifecycle, roles, subscribers};
 use crate::cluster::patroni::observations as patroni;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::restore::{self, copies};
+use crate::cluster::wording;
 use crate::cluster::work::write_results;
-use crate::cluster::{fault_log, wording};
 use crate::commands::requests;
 use crate::diagnosis::reports as causes;
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::update::log_lines;
+use crate::vocabulary::durations::format_seconds;
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::{Stream, WalStatus};
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
-use crate::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp};
-
-const LOG_LINES: usize = 500;
+use crate::{LabStage, ModelMut, Node, NodeName, Stamp};
 
 const SAMPLE_INTERVAL_MS: u64 = 250;
 
@@ -50,16 +48,18 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             let text = format!(
                 "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. A lower `work_mem` or fewer clients need less"
             );
-            model.log(Actor::Lab, Tone::Bad, text);
+            model.log(EntryKind::OutOfMemory(name.clone()), Tone::Bad, text);
         }
         Observation::Node(name, NodeObservation::PortChanged { from, to }) => {
             let text = format!("another program has port {from} of this machine: {name} listens on {to} from now on");
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::PortChanged(name.clone()), Tone::Warn, text);
         }
-        Observation::Node(_, NodeObservation::HostUnreachable(Some(why))) => model.log(Actor::Lab, Tone::Warn, why),
+        Observation::Node(_, NodeObservation::HostUnreachable(Some(why))) => {
+            model.log(EntryKind::HostReachability, Tone::Warn, why);
+        }
         Observation::Node(name, NodeObservation::HostUnreachable(None)) => {
             model.log(
-                Actor::Lab,
+                EntryKind::HostReachability,
                 Tone::Good,
                 format!("connections of {name} reach this host again"),
             );
@@ -70,24 +70,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             }
         }
         Observation::Node(name, NodeObservation::Locked(locked)) => report_lock_wait(model, &name, locked),
-        Observation::Node(name, NodeObservation::Log(lines)) => {
-            report_standby_past_fork(model, &name, &lines);
-            report_crash(model, &name, &lines);
-            report_setting_below_primary(model, &name, &lines);
-            recovery::follow_log(model, &name, &lines);
-            archive_reports::follow_log(model, &name, &lines);
-            disk::report_full_disk(model, &name, &lines);
-
-            let at = model.shared.now;
-            if let Some(node) = model.node_mut(&name) {
-                node.errors.follow_log(at, &lines);
-                node.logs.extend(lines.into_iter().map(|line| LogEntry { at, line }));
-                let over = node.logs.len().saturating_sub(LOG_LINES);
-                node.logs.drain(..over);
-            }
-
-            lifecycle::report_exits(model);
-        }
+        Observation::Node(name, NodeObservation::Log(lines)) => log_lines::on_log_lines(model, &name, lines),
     }
     Vec::new()
 }
@@ -103,81 +86,6 @@ fn run(model: &mut ModelMut, FollowUp { mut effects, command }: FollowUp) -> Vec
 fn check_store(model: &mut ModelMut) -> Vec<Effect> {
     let follow_up = archive_reports::check_store(model);
     run(model, follow_up)
-}
-
-/// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/facts.md`, "Electing safely").
-fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
-    let Some(node) = model.node(name) else { return };
-
-    // A standby that was repointed by hand may log that before a sample shows its new upstream. It logs it again.
-    let has_old_upstream = node.setup().is_some() && model.upstream_of(node).is_some_and(Node::is_down);
-    if node.reported.forked || has_old_upstream || !lines.iter().any(forked) {
-        return;
-    }
-
-    let Some(node) = model.node_mut(name) else { return };
-    node.reported.forked = true;
-    let text = wording::describe_standby_past_fork(model.view(), name);
-    model.log(Actor::Lab, Tone::Bad, text);
-}
-
-/// Reports a server process that was killed by a signal. That ends all sessions, and only the log says so. The startup
-/// process doesn't count: its death ends the whole server, which is reported as an exit.
-fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    let crash = |l: &LogLine| l.text.contains(") was terminated by signal ") && !l.text.starts_with("startup process");
-    if !lines.iter().any(crash) {
-        return;
-    }
-
-    let text = format!(
-        "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are warned to \
-         expect a rollback, but what was flushed is committed"
-    );
-    model.log(Actor::Lab, Tone::Bad, text);
-    fault_log::record_crash(model, name);
-}
-
-/// Reports that PostgreSQL has found a setting lower than the primary's. It then pauses replay or shuts down; the
-/// severity of the preceding log line shows which.
-fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    let Some(node) = model.node(name) else { return };
-    let mut previous_severity = node.logs.back().map(|l| l.line.severity.clone());
-    let mut logged_shortfalls = Vec::new();
-    for line in lines {
-        if let Some(low) = Shortfall::from_log(&line.text) {
-            logged_shortfalls.push((low, previous_severity.as_deref() == Some("FATAL")));
-        }
-        previous_severity = Some(line.severity.clone());
-    }
-
-    for (mut low, shuts_down) in logged_shortfalls {
-        let Some(node) = model.node(name) else { return };
-        let known = node.shortfall.clone().filter(|old| old.is_same(&low));
-        low.source = match &known {
-            Some(old) => old.source.clone(),
-            None => model.source_of_value(node, &low),
-        };
-        let why = low.to_string();
-        if let Some(node) = model.node_mut(name) {
-            node.shortfall = Some(low);
-        }
-        if known.is_some() && !shuts_down {
-            continue;
-        }
-
-        let text = if shuts_down {
-            format!(
-                "{name} shuts down, because it can't replay: {why}. `raise {name}` raises the setting and starts {name}"
-            )
-        } else {
-            format!(
-                "{name} has stopped replaying: {why}. PostgreSQL paused it; resumed, {name} would shut down. \
-                 `raise {name}` (or `heal`) raises the setting and restarts {name}"
-            )
-        };
-        model.log(Actor::Lab, Tone::Bad, text);
-    }
 }
 
 /// Records whether the user paused replay. That is so if two samples in a row show the pause, the primary was sampled
@@ -206,16 +114,16 @@ fn record_engine_status(model: &mut ModelMut, outage_reason: Option<String>) {
     match (outage_reason, model.shared.engine_down.take()) {
         (Some(why), None) => {
             let text = format!("the engine stopped answering: {why}; showing the last known state");
-            model.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
+            model.shared.log(EntryKind::Engine, Tone::Bad, text);
             model.shared.engine_down = Some((model.shared.now, why));
         }
         (Some(why), Some((since, _))) => model.shared.engine_down = Some((since, why)),
         (None, Some((since, _))) => {
             let text = format!(
-                "the engine answers again after {:.1} s",
-                model.shared.now.ms_since(since) as f64 / 1e3
+                "the engine answers again after {}",
+                format_seconds(model.shared.now.ms_since(since))
             );
-            model.shared.announce(Actor::Lab, Tone::Good, text, Vec::new());
+            model.shared.log(EntryKind::Engine, Tone::Good, text);
         }
         (None, None) => {}
     }
@@ -240,7 +148,7 @@ fn record_relay_status(model: &mut ModelMut, outage_reason: Option<String>) {
             "a new relay container is running; link faults are unchanged".to_owned(),
         ),
     };
-    model.shared.announce(Actor::Lab, tone, text, Vec::new());
+    model.shared.log(EntryKind::RelayContainer, tone, text);
 }
 
 fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effect> {
@@ -282,8 +190,8 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
 
     model.ledger.had_sync_rule |= has_sync_rule;
     if was_reported && let Some((since, _)) = outage {
-        let text = format!("{name} answers again after {:.1} s", now.ms_since(since) as f64 / 1e3);
-        model.log(Actor::Lab, Tone::Good, text);
+        let text = format!("{name} answers again after {}", format_seconds(now.ms_since(since)));
+        model.log(EntryKind::Reachability(name.clone()), Tone::Good, text);
     }
 
     let effects = match copies::follow_sample(model, name, previous.as_ref()) {
@@ -333,7 +241,7 @@ fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
         let previous = node.reported.slots.insert(row.name.clone(), status);
         if status != previous.unwrap_or(WalStatus::Reserved) {
             let (tone, text) = wording::describe_slot_wal_status(model.view(), name, &row);
-            model.log(Actor::Lab, tone, text);
+            model.log(EntryKind::SlotStatus(row.name.clone(), status), tone, text);
         }
     }
 }
@@ -343,7 +251,7 @@ fn report_unknown_sync_standbys(model: &mut ModelMut) {
     let current = model.view().describe_foreign_senders();
     let reported = std::mem::replace(&mut model.reported_impostors, current.clone());
     for text in current.iter().filter(|text| !reported.contains(text)) {
-        model.log(Actor::Lab, Tone::Warn, text.clone());
+        model.log(EntryKind::ForeignSender, Tone::Warn, text.clone());
     }
 
     let are_all_gone = current.is_empty() && !reported.is_empty();
@@ -352,7 +260,7 @@ fn report_unknown_sync_standbys(model: &mut ModelMut) {
             .write_target_name()
             .map_or(String::new(), |server| format!(" of {server}"));
         model.log(
-            Actor::Lab,
+            EntryKind::ForeignSender,
             Tone::Good,
             format!("only standbys of the lab count for the rule{server} again"),
         );
@@ -375,11 +283,15 @@ fn report_blocked_commits(model: &mut ModelMut) {
             let wait = singular_or_plural(waiting as u64, "waits", "wait");
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::BlockedCommits(waiting), Tone::Warn, text);
             model.reported_waiting = waiting;
         }
         (1.., 0) => {
-            model.log(Actor::Lab, Tone::Good, "no commit is blocked any more");
+            model.log(
+                EntryKind::BlockedCommits(0),
+                Tone::Good,
+                "no commit is blocked any more",
+            );
             model.reported_waiting = 0;
         }
         _ => {}
@@ -392,11 +304,11 @@ fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWa
     match locked {
         Some(locked) if reported_holder != Some(locked.pid) => {
             let text = wording::describe_lock_wait(name, &locked);
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::LockWait(name.clone()), Tone::Warn, text);
         }
         None if reported_holder.is_some() => {
             model.log(
-                Actor::Lab,
+                EntryKind::LockWait(name.clone()),
                 Tone::Good,
                 format!("no session on {name} waits for a lock any more"),
             );
@@ -464,8 +376,8 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
             LinkStatus::LastKnown { state, ms } => (
                 Tone::Warn,
                 format!(
-                    "{name} has not answered {upstream} for {:.1} s; PostgreSQL still calls it \"{state}\"",
-                    ms as f64 / 1e3
+                    "{name} has not answered {upstream} for {}; PostgreSQL still calls it \"{state}\"",
+                    format_seconds(ms)
                 ),
             ),
             LinkStatus::Connected(Stream::Streaming) => (Tone::Good, format!("{name} streams from {upstream}")),
@@ -478,11 +390,11 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
             LinkStatus::Disconnected => (Tone::Warn, format!("{name} is not connected to {upstream} any more")),
             LinkStatus::Connected(_) | LinkStatus::Forked | LinkStatus::Unseen => continue,
         };
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::LinkState(name.clone()), tone, text);
     }
 }
 
-fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
+fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: ErrorReport) {
     let now = model.shared.now;
     let resetting = model.shared.is_resetting();
     let Some(node) = model.node_mut(name) else { return };
@@ -497,7 +409,11 @@ fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
         if let Some(node) = model.node_mut(name) {
             node.reported.unreachable = true;
         }
-        model.log(Actor::Lab, Tone::Warn, wording::describe_unreachable_node(name, &why));
+        model.log(
+            EntryKind::Reachability(name.clone()),
+            Tone::Warn,
+            wording::describe_unreachable_node(name, &why),
+        );
     }
 
     report_link_state_changes(model, Some(name));
@@ -522,7 +438,7 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     model.detector.reset_timers(now);
 
     let lasted = if stalled_ms < 10_000 {
-        format!("{:.1} s", stalled_ms as f64 / 1e3)
+        format_seconds(stalled_ms)
     } else {
         format!("{} s", stalled_ms / 1_000)
     };
@@ -532,7 +448,7 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
          node is to blame for that silence"
     );
     if model.number == 0 {
-        model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+        model.shared.log(EntryKind::Stalled, Tone::Warn, text);
     }
     Vec::new()
 }

@@ -2,6 +2,7 @@
 
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::failover::{poll_standbys, promotion};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
 use crate::cluster::state::initial_state;
 use crate::cluster::state::operations::MAX_FINISHED_OPS;
@@ -9,7 +10,8 @@ use crate::cluster::wording;
 use crate::commands::handler::{self, Completed};
 use crate::diagnosis::reports as causes;
 use crate::lessons::script::Script;
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::durations::format_seconds;
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
@@ -22,27 +24,18 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
     // Why the command fails, although its change was made.
     let mut incomplete = None;
     let mut is_tolerated = false;
-    let outcome = match outcome {
-        OpOutcome {
-            result:
-                Ok(OpOutput::Incomplete {
-                    output,
-                    broken,
-                    continues_lesson,
-                }),
-            steps,
-        } => {
+    let OpOutcome { result, steps } = outcome;
+    let result = match result {
+        Ok(OpOutput::Incomplete {
+            output,
+            broken,
+            continues_lesson,
+        }) => {
             incomplete = Some(describe_broken_standbys(model.view(), &op, &broken));
             is_tolerated = continues_lesson && lesson_tolerates_broken_standbys(model.view(), &op);
-            OpOutcome {
-                result: Ok(*output),
-                steps,
-            }
+            Ok(*output)
         }
-        OpOutcome {
-            result: Ok(OpOutput::StandbysPolled(answers)),
-            steps,
-        } => {
+        Ok(OpOutput::StandbysPolled(answers)) => {
             if let Some(why) = poll_standbys::cancel_obsolete_election(model, id) {
                 model.shared.record_result(id, Some(why.clone()));
                 return promotion::on_handover_failed(model, id, &why);
@@ -52,30 +45,16 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
                     model.shared.ops.insert(id, op);
                     return effects;
                 }
-                Err(why) => OpOutcome {
-                    result: Err(why),
-                    steps,
-                },
+                Err(why) => Err(why.into()),
             }
         }
-        OpOutcome {
-            result: Err(why),
-            steps,
-        } => {
-            let explained = op
-                .command
-                .as_ref()
-                .and_then(|c| handler::handler_of(model, c).explain_failure(model.view()));
-            OpOutcome {
-                result: Err(explained.unwrap_or_else(|| with_logged_error(model.view(), &op, why))),
-                steps,
-            }
-        }
-        outcome => outcome,
+        Ok(output) => Ok(output),
+        Err(error) => Err(explain_failure(model.view(), &op, error)),
     };
+    let outcome = OpOutcome { result, steps };
 
     let failure = match &outcome.result {
-        Err(why) => Some(why.clone()),
+        Err(why) => Some(why.message.clone()),
         Ok(_) if is_tolerated => None,
         Ok(_) => incomplete.clone(),
     };
@@ -98,7 +77,7 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
         (_, Err(why)) => {
             on_failed(model, &op, why, outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
-            promotion::on_handover_failed(model, id, why)
+            promotion::on_handover_failed(model, id, &why.message)
         }
         (None, Ok(output)) => on_lab_started(model, output, outcome.steps.clone()),
         (Some(command), Ok(output)) => {
@@ -117,15 +96,26 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             }
 
             let (tone, sentence) = handler.describe_completion(model.view(), &ended);
-            model.log_command(command, Actor::Lab, tone, sentence, outcome.steps.clone());
+            model.add_command_entry(
+                JournalEntry::new(EntryKind::CommandDone(command.clone()), tone, sentence)
+                    .with_steps(outcome.steps.clone()),
+            );
             model.shared.journal.link_result(op.entry);
             if let Some(why) = incomplete {
                 let tone = if is_tolerated { Tone::Warn } else { Tone::Bad };
-                model.log(Actor::Lab, tone, format!("{command}: {why}"));
+                model.log(EntryKind::BrokenStandbys, tone, format!("{command}: {why}"));
             }
             effects
         }
     }
+}
+
+/// Gives an error the better message that the model may have.
+fn explain_failure(model: Model, op: &Op, ErrorReport { kind, message }: ErrorReport) -> ErrorReport {
+    let handler = op.command.as_ref().map(|command| handler::handler_of(&model, command));
+    let explained = handler.and_then(|handler| handler.explain_failure(model));
+    let message = explained.unwrap_or_else(|| with_logged_error(model, op, message));
+    ErrorReport { kind, message }
 }
 
 /// A lesson may leave a standby broken on purpose, to prepare a task. The command still fails for `replab do`, and for
@@ -167,14 +157,14 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
 pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
         let text = wording::describe_lost_session(model.view(), name, &node, message);
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::SessionEnded, Tone::Warn, text);
     }
     Vec::new()
 }
 
-fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
+fn on_failed(model: &mut ModelMut, op: &Op, error: &ErrorReport, steps: Vec<ExactStep>) {
     match &op.command {
-        None => model.shared.stage = LabStage::Failed(why.to_owned()),
+        None => model.shared.stage = LabStage::Failed(error.message.clone()),
         Some(command) => handler::handler_of(model, command).on_failure(model),
     }
 
@@ -183,13 +173,22 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
         .as_ref()
         .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
     if let LabStage::Failed(reason) = &mut model.shared.stage {
-        why.clone_into(reason);
+        reason.clone_from(&error.message);
     }
 
-    let text = format!("{what} failed: {why}");
+    let text = format!("{what} failed: {error}");
     match &op.command {
-        Some(command) => model.log_command(command, Actor::Lab, Tone::Bad, text, steps),
-        None => model.shared.announce(Actor::Lab, Tone::Bad, text, steps),
+        Some(command) => model.add_command_entry(
+            JournalEntry::new(
+                EntryKind::CommandFailed(command.clone(), error.clone()),
+                Tone::Bad,
+                text,
+            )
+            .with_steps(steps),
+        ),
+        None => model
+            .shared
+            .add_entry(JournalEntry::new(EntryKind::BringUp, Tone::Bad, text).with_steps(steps)),
     }
 }
 
@@ -225,13 +224,15 @@ fn on_lab_started(model: &mut ModelMut, output: &OpOutput, steps: Vec<ExactStep>
     let count = model.shared.topology.nodes.len() as u64;
     let ms = model.shared.bring_up_ms.unwrap_or_default();
     let text = format!(
-        "{} {} up after {:.1} s: PostgreSQL {} ({})",
+        "{} {} up after {}: PostgreSQL {} ({})",
         count_with_noun(count, "node"),
         singular_or_plural(count, "is", "are"),
-        ms as f64 / 1e3,
+        format_seconds(ms),
         model.shared.postgres,
         model.shared.runtime
     );
-    model.shared.announce(Actor::Lab, Tone::Good, text, steps);
+    model
+        .shared
+        .add_entry(JournalEntry::new(EntryKind::BringUp, Tone::Good, text).with_steps(steps));
     effects
 }

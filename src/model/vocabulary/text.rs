@@ -96,26 +96,6 @@ pub fn format_bytes(n: u64) -> String {
     }
 }
 
-/// Microseconds with a readable unit.
-pub fn format_micros(us: u64) -> String {
-    match us {
-        0 => "0 ms".to_owned(),
-        1..1_000 => format!("{us} µs"),
-        1_000..9_950 => format!("{:.1} ms", us as f64 / 1e3),
-        9_950..999_500 => format!("{:.0} ms", us as f64 / 1e3),
-        999_500..59_950_000 => format!("{:.1} s", us as f64 / 1e6),
-        _ => format_minutes_or_hours(us / 1_000_000),
-    }
-}
-
-/// Seconds as minutes or hours, for a minute and more.
-pub fn format_minutes_or_hours(seconds: u64) -> String {
-    match seconds {
-        0..3_600 => format!("{} min {:02} s", seconds / 60, seconds % 60),
-        _ => format!("{} h {:02} min", seconds / 3_600, seconds / 60 % 60),
-    }
-}
-
 /// The singular or plural that goes with `n`: `session`, `sessions`.
 pub fn pluralize(n: u64, thing: &str) -> String {
     format!("{thing}{}", if n == 1 { "" } else { "s" })

@@ -39,7 +39,7 @@ pub enum Dimension {
 
 impl Dimension {
     /// The units for input, and the unit for storage as a number of the smallest.
-    pub fn units_and_base_factor(self) -> (&'static Units, u64) {
+    pub(crate) fn units_and_base_factor(self) -> (&'static Units, u64) {
         match self {
             Self::Bytes => (SIZES, 1),
             Self::Time => (TIMES, 1_000),

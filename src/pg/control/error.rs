@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
 
 use crate::connect::ConnectError;
 
@@ -67,6 +68,20 @@ impl From<tokio_postgres::Error> for ControlError {
 
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         Self::Lost(escape_control_chars(&cause))
+    }
+}
+
+impl From<ControlError> for ErrorReport {
+    fn from(error: ControlError) -> Self {
+        let message = error.to_string();
+        let kind = match error {
+            ControlError::Connect(..) => ErrorKind::Connect,
+            ControlError::Timeout(_) => ErrorKind::Timeout,
+            ControlError::Lost(_) => ErrorKind::ConnectionLost,
+            ControlError::Server(error) => ErrorKind::Server(error.code),
+            ControlError::Malformed(_) => ErrorKind::Other,
+        };
+        Self { kind, message }
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use replab_exam::{WireEvent, hash};
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::sql::{self, TokenKind};
 use replab_model::vocabulary::text::{clip_chars, joined};
 
 /// How many characters of a statement a report shows.
@@ -123,22 +124,33 @@ fn channel_event(command: &str) -> Option<WireEvent> {
 }
 
 /// SQL in lower case, without its comments, and with `?` for each string.
-fn strip_comments_and_strings(mut text: &str) -> String {
+fn strip_comments_and_strings(text: &str) -> String {
     let mut code = String::new();
-    while let Some(first) = text.chars().next() {
-        let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")]
-            .into_iter()
-            .find(|(open, _)| text.starts_with(open));
-        code.push(match left_out {
-            Some(("'", _)) => '?',
-            Some(_) => ' ',
-            None => first.to_ascii_lowercase(),
-        });
-
-        text = match left_out {
-            Some((open, close)) => text[open.len()..].split_once(close).map_or("", |(_, rest)| rest),
-            None => &text[first.len_utf8()..],
-        };
+    for (kind, token) in sql::tokens(text) {
+        match kind {
+            TokenKind::String => code.push('?'),
+            TokenKind::Comment => code.push(' '),
+            TokenKind::Whitespace | TokenKind::QuotedName | TokenKind::Other => code += token,
+        }
     }
-    code
+    code.to_ascii_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_is_shown_however_it_is_quoted() {
+        for (value, shown) in [
+            ("'it''s secret'", "?"),
+            (r"E'it\'s secret'", "e?"),
+            ("$$secret$$", "?"),
+            ("$a$ $$ secret' $a$", "?"),
+            ("/* a /* nested */ secret */$1", " $1"),
+        ] {
+            let statement = Statement::from_sql(format!("INSERT INTO t VALUES ({value})").as_bytes());
+            assert_eq!(*statement.text, format!("insert into t values ({shown})"));
+        }
+    }
 }

@@ -14,8 +14,9 @@ use bollard::query_parameters::{
     WaitContainerOptionsBuilder,
 };
 use futures_util::StreamExt as _;
+use replab_pg::polling::Polling;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::connection::podman_version;
@@ -125,16 +126,15 @@ impl Container {
     /// Whether the container is down, or is reported so within a moment. Podman refuses a signal as soon as the first
     /// process has exited, and may still report the container as running.
     async fn is_down_soon(&self) -> bool {
-        let deadline = Instant::now() + EXIT_REPORT_TIMEOUT;
+        let polling = Polling::new(EXIT_REPORT_TIMEOUT, STATE_POLL_INTERVAL);
         loop {
             let Ok(state) = self.state().await else { return false };
             if state.running != Some(true) && state.paused != Some(true) {
                 return true;
             }
-            if Instant::now() >= deadline {
+            if !polling.retry().await {
                 return false;
             }
-            sleep(STATE_POLL_INTERVAL).await;
         }
     }
 
@@ -205,13 +205,11 @@ impl Container {
     /// Podman unmounts a container's files a moment after its exit, even during an upload, which is then lost. It takes
     /// the container's address away in the same step. Waits for that, at most for [`CLEANUP_TIMEOUT`].
     pub(super) async fn wait_for_cleanup_if_exited(&self) -> Result<()> {
-        let deadline = Instant::now() + CLEANUP_TIMEOUT;
+        let polling = Polling::new(CLEANUP_TIMEOUT, STATE_POLL_INTERVAL);
         while self.state().await?.status == Some(ContainerStateStatusEnum::EXITED)
             && self.address(None).await.is_ok()
-            && Instant::now() < deadline
-        {
-            sleep(STATE_POLL_INTERVAL).await;
-        }
+            && polling.retry().await
+        {}
         Ok(())
     }
 

@@ -67,8 +67,14 @@ impl Cause for RecvError {}
 impl Cause for Error {
     fn to_runtime_error(&self, what: &str) -> RuntimeError {
         let why = engine_error_message(self);
+        let hint = if let Self::SocketNotFoundError(_) = self {
+            let install = install::docker_install_command().map(|command| format!("install it: {command}"));
+            install.or_else(|| Some(START_HINT.to_owned()))
+        } else {
+            hint_for_error(&why)
+        };
         RuntimeError {
-            hint: hint_for_error(&why),
+            hint,
             ..runtime_error(what, why)
         }
     }
@@ -108,11 +114,6 @@ fn connection_error(err: &Error) -> String {
 /// The next step for the user, if the error's text is a known one. Only hints may depend on such texts, because each
 /// engine has its own.
 fn hint_for_error(error_text: &str) -> Option<String> {
-    if error_text.contains("no socket") {
-        let install = install::docker_install_command().map(|command| format!("install it: {command}"));
-        return install.or_else(|| Some(START_HINT.to_owned()));
-    }
-
     let table = [
         (
             "Permission denied",

@@ -314,7 +314,11 @@ impl Services {
         for service in &all {
             self.kill(service).await?;
         }
-        directories::remove_tree(&self.etcd_dir()).failed("remove etcd's data")
+
+        let dir = self.etcd_dir();
+        let what = "remove etcd's data";
+        let removed = tokio::task::spawn_blocking(move || directories::remove_tree(&dir)).await;
+        removed.failed(what)?.failed(what)
     }
 
     pub(super) fn kill_all_without_waiting(&self) {

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
+use replab_pg::polling::Polling;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
 use super::copy::{DirSize, size_of};
 use super::directories::{
@@ -262,12 +262,11 @@ impl<'a> PendingTemplate<'a> {
     /// Line 8 of `postmaster.pid` has the server's state; `pg_ctl` waits for it in the same way.
     async fn wait_until_ready(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "start the template's server";
-        let deadline = Instant::now() + TIMEOUT;
+        let polling = Polling::new(TIMEOUT, POLL);
         while tree::read_postmaster_pid(&self.data).is_none_or(|lock| lock.status != "ready") {
-            if server.child.try_wait().failed(what)?.is_some() || Instant::now() >= deadline {
+            if server.child.try_wait().failed(what)?.is_some() || !polling.retry().await {
                 return Err(self.error_with_log(what));
             }
-            sleep(POLL).await;
         }
         Ok(())
     }
@@ -277,11 +276,11 @@ impl<'a> PendingTemplate<'a> {
         let postmaster = tree::Process::with_id(server.child.id().cast_signed());
         let was_signalled = postmaster.is_some_and(|process| process.try_signal(Signal::INT));
 
-        let deadline = Instant::now() + TIMEOUT;
+        let polling = Polling::new(TIMEOUT, POLL);
         loop {
             match server.child.try_wait().failed(what)? {
                 Some(status) if status.success() && was_signalled => return Ok(()),
-                None if Instant::now() < deadline => sleep(POLL).await,
+                None if polling.retry().await => {}
                 _ => return Err(self.error_with_log(what)),
             }
         }

@@ -10,6 +10,7 @@ use replab_model::cluster::command::{
 };
 use replab_model::cluster::failover::detector::AutoFailover;
 use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::journal::Journal;
 use replab_model::cluster::messages::{
     Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform,
 };
@@ -20,7 +21,6 @@ use replab_model::cluster::restore::target::Target;
 use replab_model::cluster::work::ledger::WriteIds;
 use replab_model::commands::routing;
 use replab_model::lessons::condition::Condition;
-use replab_model::vocabulary::journal::Journal;
 use replab_model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.

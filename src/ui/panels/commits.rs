@@ -18,6 +18,9 @@ use crate::view::{Panel, View};
 use crate::widgets::rows::{self, Mentions};
 use crate::widgets::{self, Cell};
 
+/// The step of a commit at which its client learns of it.
+const ANSWER_STEP: &str = "answer to the client";
+
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let waits = model.blocked_commits();
@@ -134,11 +137,7 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
     let mut spans = Vec::new();
 
     for (i, step) in steps.iter().enumerate() {
-        let style = if step.contains("answer") {
-            theme.good
-        } else {
-            Style::new()
-        };
+        let style = if step == ANSWER_STEP { theme.good } else { Style::new() };
         spans.push(Span::styled(if i > 0 { " ▸ " } else { "" }, theme.key));
         spans.push(Span::styled(step.as_str(), style));
     }
@@ -156,7 +155,7 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
 fn describe_commit_steps(model: Model) -> Vec<String> {
     let commit = "COMMIT".to_owned();
     let flush = format!("{} flushes it", server_name(model));
-    let answer = "answer to the client".to_owned();
+    let answer = ANSWER_STEP.to_owned();
     let level = model.writer.plan.level;
     let rule = model.write_target_rule().unwrap_or_default();
 

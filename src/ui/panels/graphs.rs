@@ -6,10 +6,10 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
+use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
 use replab_model::lessons::script::Script;
-use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::vocabulary::time_axis::TimeAxis;
 use replab_model::{Lab, Model, NodeName, Stamp};
 
@@ -306,15 +306,10 @@ fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
     let newest_first = (0..journal.total_entries_written()).rev().zip(journal.entries().rev());
     let commands = newest_first
         .take_while(|(_, entry)| entry.at >= start)
-        .filter(|(n, entry)| {
-            let is_command = entry.actor != Actor::Lab && entry.tone == Tone::Plain && !entry.text.starts_with("sql ");
-            is_command && !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))
-        });
+        .filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n)))
+        .filter_map(|(_, entry)| Some((entry.at, command_mark_label(entry)?)));
 
-    let mut marks: Vec<(Stamp, String)> = commands
-        .take(MAX_MARKS)
-        .map(|(_, entry)| (entry.at, command_mark_label(&entry.text, model)))
-        .collect();
+    let mut marks: Vec<(Stamp, String)> = commands.take(MAX_MARKS).collect();
     let command_count = marks.len();
 
     for lane in &model.incidents.lanes {
@@ -338,13 +333,11 @@ fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
     marks.split_off(marks.len().saturating_sub(MAX_MARKS))
 }
 
-/// The command in a journal entry's text, without the group's name before it and the details after it.
-fn command_mark_label(text: &str, model: Model) -> String {
-    let without_group = model
-        .group_name
-        .as_ref()
-        .and_then(|name| text.strip_prefix(name.as_str())?.strip_prefix(": "));
-    let text = without_group.unwrap_or(text);
-    let command = text.split_once(": ").map_or(text, |(command, _)| command);
-    prose::clip(command, MAX_MARK_WIDTH)
+/// The command that an entry starts; None for other entries, for SQL, and for the lab's own commands.
+fn command_mark_label(entry: &JournalEntry) -> Option<String> {
+    let EntryKind::Command(command) = &entry.kind else {
+        return None;
+    };
+    let is_marked = entry.actor != Actor::Lab && command.sql().is_none();
+    is_marked.then(|| prose::clip(&command.to_string(), MAX_MARK_WIDTH))
 }

@@ -3,8 +3,8 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Model;
+use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::lessons::script::Script;
-use replab_model::vocabulary::journal::{Actor, JournalEntry};
 use replab_model::vocabulary::steps::join_steps;
 
 use crate::panels::lesson::text::without_answer;
@@ -134,7 +134,7 @@ fn wrap_entry_text(text: &str, width: u16) -> Vec<String> {
 }
 
 fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], model: Model, theme: &Theme) {
-    let at = metrics::format_timestamp(entry.at);
+    let at = metrics::format_lab_time(entry.at);
     let steps = join_steps(&entry.steps, " ; ");
     let (width, steps_width) = text_and_steps_widths(entry, area.width, model);
     let actor_style = match entry.actor {

@@ -50,7 +50,8 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     ];
     let mut top = prose::wrap_spans(&head, width, 0);
     if let Some(why) = &model.readers.pulse.last_error {
-        let is_starting = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
+        let is_starting =
+            |node: &&Node| model.readers.pulse.failed_node.as_ref() == Some(&node.name) && model.is_starting(node);
         let text = match model.nodes.iter().find(is_starting) {
             Some(node) => format!("▲ {} is starting", node.name),
             None => format!("▲ {why}"),

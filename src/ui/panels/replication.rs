@@ -6,9 +6,9 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::nodes::recovery::format_delay;
 use replab_model::cluster::nodes::slots::Slot;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::vocabulary::durations::format_delay;
 use replab_model::vocabulary::terms::{Stream, SyncState, WalStatus};
 use replab_model::{Lsn, Model, Node, NodeName};
 

@@ -25,6 +25,8 @@ const LIVE_MS: u64 = 5_000;
 /// How a subscription is drawn.
 pub(crate) struct SubscriptionArrow {
     pub word: String,
+    /// `word` without its time, if it has one.
+    pub short_word: Option<&'static str>,
     /// The character of its line.
     pub line: &'static str,
     /// Its head where it points to the right.
@@ -52,15 +54,16 @@ impl SubscriptionArrow {
             State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
         };
 
-        let word = match (subscription.state, subscription.age_us) {
-            _ if cut => "cut".to_owned(),
-            _ if subscription.waits_for_publisher() => format!("{} is down", subscription.publisher),
-            (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
-            (state, _) => state.word().to_owned(),
+        let (word, short_word) = match (subscription.state, subscription.age_us) {
+            _ if cut => ("cut".to_owned(), None),
+            _ if subscription.waits_for_publisher() => (format!("{} is down", subscription.publisher), None),
+            (State::Silent, Some(age)) => (format!("silent {}", metrics::format_micros(age)), Some("silent")),
+            (state, _) => (state.word().to_owned(), None),
         };
 
         Self {
             word,
+            short_word,
             line,
             right_head,
             left_head,

@@ -8,9 +8,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::work::trace::{
-    CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome, format_trace_time,
-};
+use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::vocabulary::durations::format_trace_time;
 use replab_model::{Model, NodeName, Stamp};
 use rows::Row;
 

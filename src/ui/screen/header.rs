@@ -6,12 +6,11 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::ShellCommand;
 use replab_model::cluster::failover::detector::FailoverCause;
+use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use replab_model::cluster::network::links::{LinkFault, LinkFaultKind};
 use replab_model::cluster::patroni::ServiceState;
 use replab_model::lessons::script::{Script, StepProgress};
-use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::{Fault, LabStage, Model, Node};
 
 use crate::panels::lesson::text::without_answer;
@@ -243,7 +242,12 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
         matches!(script.progress, StepProgress::Running { .. })
             || script.results.last().is_some_and(|step| step.after > last_number)
     };
-    if last.tone == Tone::Plain && ShellCommand::is_shown_in(&last.text) && script.is_some_and(is_from_step) {
+    let is_about_shell = last
+        .kind
+        .commands()
+        .iter()
+        .any(|command| command.shell_script().is_some());
+    if last.tone == Tone::Plain && is_about_shell && script.is_some_and(is_from_step) {
         return None;
     }
 
@@ -258,7 +262,7 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
     {
         return None;
     }
-    if !must_be_whole && is_shown_elsewhere(&last.text, screen, model) {
+    if !must_be_whole && is_shown_elsewhere(last, screen, model) {
         return None;
     }
 
@@ -269,23 +273,25 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
     })
 }
 
-/// Whether a running command, a fault's badge or the panel of the waiting commits already says what this text does.
-fn is_shown_elsewhere(text: &str, screen: &ScreenLayout, model: Model) -> bool {
+/// Whether a running command, a fault's badge or the panel of the waiting commits already says what this entry does.
+fn is_shown_elsewhere(entry: &JournalEntry, screen: &ScreenLayout, model: Model) -> bool {
     let mut running = model.shared.ops.values().filter_map(|op| op.command.as_ref());
-    if running.any(|command| text.ends_with(&command.to_string())) {
+    if let EntryKind::Command(started) = &entry.kind
+        && running.any(|command| command == started)
+    {
         return true;
     }
 
     let has_same_words = |fault: &Fault| {
         node_badge::fault(fault)
             .split_once(' ')
-            .is_some_and(|(_, words)| words == text)
+            .is_some_and(|(_, words)| words == entry.text)
     };
     if model.lab_faults().iter().any(has_same_words) {
         return true;
     }
 
-    let is_about_waiting = text.contains("commit waits") || text.contains("commits wait");
+    let is_about_waiting = matches!(entry.kind, EntryKind::BlockedCommits(1..));
     is_about_waiting && model.has_blocked_commits() && screen.pane(Panel::Commits).is_some()
 }
 

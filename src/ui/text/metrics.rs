@@ -1,27 +1,10 @@
 //! Formats numbers with their units: bytes, durations, counts and timestamps.
 
-use replab_model::Stamp;
-pub(crate) use replab_model::vocabulary::text::{format_bytes, format_micros};
-use replab_model::vocabulary::text::{format_minutes_or_hours, pluralize};
-
-/// A running duration: in seconds with one decimal, so that its unit doesn't change while it is watched.
-pub(crate) fn format_elapsed(ms: u64) -> String {
-    if ms < 59_950 {
-        format!("{:.1} s", ms as f64 / 1e3)
-    } else {
-        format_minutes_or_hours(ms / 1_000)
-    }
-}
-
-/// Milliseconds in the largest unit that needs no fraction: `5 s`, `1 min`, `250 ms`; 0 is `off`.
-pub(crate) fn format_duration_setting(ms: u64) -> String {
-    match ms {
-        0 => "off".to_owned(),
-        _ if ms.is_multiple_of(60_000) => format!("{} min", ms / 60_000),
-        _ if ms.is_multiple_of(1_000) => format!("{} s", ms / 1_000),
-        _ => format!("{ms} ms"),
-    }
-}
+pub(crate) use replab_model::vocabulary::durations::{
+    format_duration_setting, format_elapsed, format_lab_time, format_micros,
+};
+pub(crate) use replab_model::vocabulary::text::format_bytes;
+use replab_model::vocabulary::text::pluralize;
 
 /// A count with commas.
 pub(crate) fn format_count(n: u64) -> String {
@@ -50,13 +33,10 @@ pub(crate) fn plural(n: usize, noun: &str) -> String {
     format!("{} {}", format_count(n as u64), pluralize(n as u64, noun))
 }
 
-/// The time since the lab began, with tenths of a second: `03:12.4`.
-pub(crate) fn format_timestamp(at: Stamp) -> String {
-    format!("{}.{}", at.format_elapsed(), at.0 / 100_000 % 10)
-}
-
 #[cfg(test)]
 mod tests {
+    use replab_model::Stamp;
+
     use super::*;
 
     #[test]
@@ -115,10 +95,7 @@ mod tests {
             ("0/s".into(), "0.5/s".into(), "1,203/s".into())
         );
         assert_eq!(
-            (
-                Stamp(192_400_000).format_elapsed(),
-                format_timestamp(Stamp(192_400_000))
-            ),
+            (Stamp(192_400_000).format_elapsed(), format_lab_time(Stamp(192_400_000))),
             ("03:12".into(), "03:12.4".into())
         );
 

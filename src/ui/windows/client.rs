@@ -83,7 +83,7 @@ fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<
     };
 
     let spans = [
-        span!(theme.dim; "{}  {which:<20}  ", metrics::format_timestamp(exchange.at)),
+        span!(theme.dim; "{}  {which:<20}  ", metrics::format_lab_time(exchange.at)),
         Span::styled(text, style),
     ];
     prose::wrap_spans(&spans, width, 31)

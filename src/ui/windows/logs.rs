@@ -128,7 +128,7 @@ fn log_entry_lines(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'
         "LOG" | "" => Style::new(),
         _ => theme.dim,
     };
-    let time = span!(theme.dim; "{} ", metrics::format_timestamp(logged.at));
+    let time = span!(theme.dim; "{} ", metrics::format_lab_time(logged.at));
     prose::wrap_spans(
         &[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)],
         width,

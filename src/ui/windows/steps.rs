@@ -64,7 +64,7 @@ impl Window for StepsWindow {
         };
 
         let width = usize::from(inner.width);
-        let head = format!("{}  {}", metrics::format_timestamp(entry.at), entry.actor.word());
+        let head = format!("{}  {}", metrics::format_lab_time(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(
             &entry.text,

@@ -1,9 +1,9 @@
 //! The SQL that a lesson has run is shown below the text after it.
 
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::vocabulary::journal::Tone;
 use replab_ui::input::keys::{Intent, Key};
 
 use super::{Lab, rows};

@@ -2,11 +2,11 @@
 
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::command::{Command, CommandOrigin, PowerAction};
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::{Msg, OpOutput, Playback};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::work::verdict::Verification;
 use replab_model::lessons::script::StepProgress;
-use replab_model::vocabulary::journal::Tone;
 
 use super::{Lab, name};
 

@@ -160,7 +160,7 @@ fn a_promotion_beside_a_running_primary_is_a_split_brain_until_the_rewind() {
         (&group.primary, group.split_brain_primaries()),
         (&Some(name("p")), None)
     );
-    assert!(!group.has_diverged_from_primary(group.node(&name("s1")).unwrap()));
+    assert!(!group.has_other_history_than_primary(group.node(&name("s1")).unwrap()));
     assert!(lab.logged("s1 was rewound by pg_rewind"));
 }
 

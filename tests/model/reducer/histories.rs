@@ -47,7 +47,7 @@ fn line(lab: &Lab, node: &str) -> String {
 fn diverged(lab: &Lab, node: &str) -> bool {
     lab.model
         .first_group()
-        .has_diverged_from_primary(lab.model.first_group().node(&name(node)).unwrap())
+        .has_other_history_than_primary(lab.model.first_group().node(&name(node)).unwrap())
 }
 
 /// p is dead, s1 and s2 are promoted at the same LSN; `c` was added below s1 before.

@@ -266,7 +266,7 @@ fn aborted_failover_reports_no_timings() {
 /// Colours show what happened to the cluster, not whether the command succeeded.
 #[test]
 fn damage_is_never_shown_as_success() {
-    use replab_model::vocabulary::journal::Tone;
+    use replab_model::cluster::journal::Tone;
     let mut lab = Lab::with(None);
     for (order, tone) in [
         ("freeze s1", Tone::Warn),
@@ -299,7 +299,7 @@ fn damage_is_never_shown_as_success() {
 /// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
-    use replab_model::vocabulary::journal::Tone;
+    use replab_model::cluster::journal::Tone;
     for (level, rule, why) in [
         ("off", "", "asynchronous commits are not guaranteed"),
         ("off", "FIRST 1 (s1)", "no rule guaranteed the missing writes"),

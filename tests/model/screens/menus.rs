@@ -5,7 +5,7 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use replab_model::Lab;
 use replab_model::cluster::command::Command;
-use replab_model::vocabulary::journal::Tone;
+use replab_model::cluster::journal::Tone;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
@@ -77,6 +77,7 @@ fn the_list_of_steps_leads_to_each() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "it is a list of cases")]
 fn windows() {
     let model = crate::support::models::frozen();
     both("help", &model, &with(HelpWindow::new(TABLE)));

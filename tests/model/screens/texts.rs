@@ -1,7 +1,7 @@
 //! Messages are shown in full and cover nothing.
 
 use replab_model::cluster::command::Command;
-use replab_model::vocabulary::journal::{Actor, Tone};
+use replab_model::cluster::journal::{Actor, Tone};
 use replab_ui::Glyphs;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Intent, Key, KeyInput};

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use replab_model::NodeName;
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::journal::{Actor, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::diagnosis::explanation::NodeStatus;
-use replab_model::vocabulary::journal::{Actor, Tone};
 
 use crate::support::harness::Harness;
 

@@ -207,7 +207,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
             .model()
             .nodes
             .iter()
-            .all(|n| !harness.model().has_diverged_from_primary(n)),
+            .all(|n| !harness.model().has_other_history_than_primary(n)),
         "{}",
         harness.journal()
     );

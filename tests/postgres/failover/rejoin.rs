@@ -38,7 +38,10 @@ async fn diverged(harness: &mut Harness) -> u64 {
 async fn rejoin_reports_first(harness: &mut Harness, only: u64) {
     let finding = format!("{only} rows of the writer are only on p: stranded (");
     let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
-    harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
+    harness
+        .session
+        .submit("rejoin p".parse().unwrap(), CommandOrigin::User)
+        .unwrap();
     let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
     let phase = harness
         .until("the finding", |m| at(m, &finding).map(|_| phase(m)))

@@ -107,7 +107,10 @@ async fn node_killed_during_counting_keeps_its_rows() {
     let only = all - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(only > 0);
     let op = OpId(harness.model().shared.next_op);
-    harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
+    harness
+        .session
+        .submit("rejoin p".parse().unwrap(), CommandOrigin::User)
+        .unwrap();
     let pid = |m: Model| {
         let reported = fs::read_to_string(&lock).ok().filter(|reported| *reported != first)?;
         let listens = reported.lines().nth(5).is_some_and(|at| !at.is_empty());
@@ -264,10 +267,13 @@ async fn no_promotion_without_fencing() {
     harness
         .until_true("the engine to be gone", |m| m.shared.engine_down.is_some())
         .await;
-    harness.session.submit(
-        "cut p | s1 s2".parse().unwrap(),
-        replab_model::cluster::command::CommandOrigin::User,
-    );
+    harness
+        .session
+        .submit(
+            "cut p | s1 s2".parse().unwrap(),
+            replab_model::cluster::command::CommandOrigin::User,
+        )
+        .unwrap();
     until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");

@@ -117,7 +117,8 @@ async fn lossy_switchover_is_aborted(mut harness: Harness) {
     falls_behind(&mut harness, "50kB/s").await;
     harness
         .session
-        .submit("switchover s1".parse().unwrap(), CommandOrigin::User);
+        .submit("switchover s1".parse().unwrap(), CommandOrigin::User)
+        .unwrap();
     let stops = |m: Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
     harness.until_true("p to be stopping", stops).await;
     harness.command("refuse s1 -> p").await;

@@ -255,10 +255,14 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
     let named = format!("a lock of process {pid} (test client)");
     for command in ["conflict-policy last-writer", "diff a b"] {
         holder.batch_execute("BEGIN; LOCK replab.items").await.unwrap();
-        servers.lab.session.submit(
-            command.parse().unwrap(),
-            replab_model::cluster::command::CommandOrigin::User,
-        );
+        servers
+            .lab
+            .session
+            .submit(
+                command.parse().unwrap(),
+                replab_model::cluster::command::CommandOrigin::User,
+            )
+            .unwrap();
         servers
             .lab
             .until_true("the wait", |m| {

@@ -8,13 +8,13 @@ use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
 use replab_model::cluster::command::{CommandOrigin, Rate};
+use replab_model::cluster::journal::{Actor, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::ledger::{WriteIds, ids_union};
 use replab_model::lessons::condition::Condition;
-use replab_model::vocabulary::journal::{Actor, Tone};
 use replab_model::vocabulary::terms::SyncState;
 use replab_model::{Model, Stamp};
 
@@ -237,7 +237,7 @@ impl CellRun {
         match &self.row.injection {
             Injection::Commands(commands) => {
                 for command in *commands {
-                    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
+                    _ = harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
                 }
             }
             Injection::Backend => {
@@ -472,7 +472,7 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
 
 /// The lab's warnings since then, with numbers removed so that runs are comparable.
 fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
-    let amiss = |e: &&replab_model::vocabulary::journal::JournalEntry| {
+    let amiss = |e: &&replab_model::cluster::journal::JournalEntry| {
         e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
     let mut messages: Vec<String> = Vec::new();

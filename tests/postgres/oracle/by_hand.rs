@@ -257,7 +257,10 @@ impl Run {
         );
         assert!(model.faults().is_empty(), "{:?}\n{context}", model.faults());
         assert!(
-            !model.nodes.iter().any(|node| model.has_diverged_from_primary(node)),
+            !model
+                .nodes
+                .iter()
+                .any(|node| model.has_other_history_than_primary(node)),
             "{context}"
         );
         let acked = model.ledger.counts().acked;

@@ -293,7 +293,7 @@ impl OracleRun {
             if let Command::Node(NodeCommand::PauseReplay(node)) = command {
                 self.ordered.insert(node.to_string());
             }
-            self.harness.session.submit(command.clone(), CommandOrigin::User);
+            _ = self.harness.session.submit(command.clone(), CommandOrigin::User);
         }
     }
 

@@ -112,7 +112,7 @@ pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
 
     // Earlier counts belong to another check.
     let readers = format!("readers 4 at 400/s from {route}").parse().expect("a command");
-    harness.session.submit(readers, CommandOrigin::User);
+    harness.session.submit(readers, CommandOrigin::User).unwrap();
     let end = Instant::now() + READ_WITHIN;
     harness
         .until_true("reads", |m| {
@@ -135,7 +135,8 @@ pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
     let after = snapshot_with(harness, QUERY).await;
     harness
         .session
-        .submit("readers off".parse().expect("a command"), CommandOrigin::User);
+        .submit("readers off".parse().expect("a command"), CommandOrigin::User)
+        .unwrap();
     ReadCapture { before, claims, after }
 }
 

@@ -119,7 +119,15 @@ async fn changes_need_the_labs_secret(lab: &mut Harness) {
 }
 
 async fn nodes_are_stopped_restarted_and_reset(lab: &mut Harness) {
-    run_all(lab, &["restart s1", "freeze s2", "thaw s2", "stop p"]).await;
+    run_all(lab, &["restart s1", "freeze s2", "thaw s2"]).await;
+    // The freeze was too short for the observer to miss an answer.
+    let patroni = lab.model().group.patroni.as_ref().unwrap();
+    assert!(
+        patroni.members.iter().all(|member| member.status.is_some()),
+        "{patroni:#?}"
+    );
+
+    lab.command("stop p").await;
     until(lab, "clients_at != p").await;
     lab.command("start p").await;
     until(lab, "streaming = 2").await;

@@ -1,8 +1,8 @@
 //! What Patroni does after each kind of fault, and how many writes that loses. Upper limits of times are generous, for a
 //! busy machine.
 
+use replab_model::cluster::journal::Actor;
 use replab_model::cluster::work::verdict::Verdict;
-use replab_model::vocabulary::journal::Actor;
 
 use super::{
     assert_holds, assert_holds_for, count_lost, count_lost_soundly, run, run_all, shell, until, until_cause,

@@ -2,6 +2,8 @@
 
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
+use replab_model::cluster::journal::EntryKind;
+
 use super::*;
 
 /// The reference screen: s1 frozen under FIRST 1, eight commits wait, the countdown runs.
@@ -37,10 +39,11 @@ pub fn frozen() -> Lab {
         &[],
     );
 
-    log(
+    super::log_kind(
         &mut model,
         189.3,
         Actor::Lab,
+        EntryKind::BlockedCommits(8),
         Tone::Warn,
         "8 commits wait for s1; the primary gives up on it after wal_sender_timeout (5 s)",
         &[],

@@ -5,6 +5,7 @@
 use replab_model::cluster::command::{CommandOrigin, Rate};
 use replab_model::cluster::failover::detector::{AutoFailover, FailoverCause, Probe};
 use replab_model::cluster::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use replab_model::cluster::messages::{InFlight, WriterPlan, WriterPulse};
 use replab_model::cluster::network::links::{
     DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic,
@@ -19,7 +20,6 @@ use replab_model::cluster::work::ledger::{Ack, IdRange, Ledger, WriteIds};
 use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide, Verification};
 use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
 use replab_model::vocabulary::ids::OpId;
-use replab_model::vocabulary::journal::{Actor, JournalEntry, Tone};
 use replab_model::vocabulary::terms::{CommitLevel, SyncState};
 use replab_model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
 
@@ -257,11 +257,21 @@ fn set_silent_since(standby: &mut Sample, since_us: i64) {
     standby.receiver.as_mut().unwrap().last_msg_age_us = Some(since_us);
 }
 
+/// Adds an entry that starts the command before the text's colon. Without a command there, it is about a link.
 pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps: &[&str]) {
+    let kind = match text.split(':').next().unwrap().parse() {
+        Ok(command) => EntryKind::Command(command),
+        Err(_) => EntryKind::LinkState("s1".parse().unwrap()),
+    };
+    log_kind(model, when, who, kind, tone, text, steps);
+}
+
+pub fn log_kind(model: &mut Lab, when: f64, who: Actor, kind: EntryKind, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
     model.shared.journal.add(JournalEntry {
         at: at(when),
         actor: who,
+        kind,
         tone,
         text: text.into(),
         steps,

@@ -79,7 +79,7 @@ impl StoreListing {
 
     /// The first timeline after `start` whose history file is missing, although the archive has that of a later one.
     /// With `recovery_target_timeline = latest`, PostgreSQL counts upwards and stops there (`findNewestTimeLine`).
-    pub fn missing_history_after(&self, start: u32) -> Option<u32> {
+    pub(crate) fn missing_history_after(&self, start: u32) -> Option<u32> {
         let later = self.timelines.range(start.checked_add(1)?..);
         let with_history = later.filter(|(_, found)| !found.history.is_empty());
         let mut expected_and_found = (start + 1..=u32::MAX).zip(with_history.map(|(id, _)| *id));

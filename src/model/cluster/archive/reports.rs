@@ -8,9 +8,9 @@ use crate::cluster::archive::listing::Hole;
 use crate::cluster::archive::restorable;
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::LabCommand;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
-use crate::cluster::nodes::sample::{LogLine, Sample};
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::cluster::nodes::sample::Sample;
 use crate::vocabulary::text::{count_with_noun, format_bytes, singular_or_plural};
 use crate::{Group, Model, ModelMut, Node, NodeName};
 
@@ -66,7 +66,7 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Optio
     }
 
     if let Some((tone, text)) = describe_archiver_change(node) {
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::Archiver(name.clone()), tone, text);
     }
     report_unstored_segment(model, name);
 }
@@ -110,32 +110,18 @@ fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
     })
 }
 
-/// Counts the segments that a node has restored from an archive, which only its log shows.
-pub(crate) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    let restored = |line: &LogLine| {
-        line.text
-            .strip_prefix("restored log file \"")?
-            .strip_suffix("\" from archive")?
-            .parse::<Segment>()
-            .ok()
-    };
-    let segments: Vec<Segment> = lines.iter().filter_map(restored).collect();
-    if segments.is_empty() {
-        return;
-    }
-
+/// Counts a segment that a node has restored from an archive, which only its log shows.
+pub(crate) fn on_segment_restored(model: &mut ModelMut, name: &NodeName, segment: Segment) {
     let Some(node) = model.node_mut(name) else { return };
-    for segment in segments {
-        if node.archive.newest_fetched < Some(segment) {
-            node.archive.newest_fetched = Some(segment);
-            node.archive.fetched += 1;
-        }
+    if node.archive.newest_fetched < Some(segment) {
+        node.archive.newest_fetched = Some(segment);
+        node.archive.fetched += 1;
     }
 
     let was_fetching = std::mem::replace(&mut node.archive.is_fetching, true);
     if !was_fetching && node.upstream.is_some() {
         model.log(
-            Actor::Lab,
+            EntryKind::WalFromArchive(name.clone()),
             Tone::Plain,
             format!("{name} gets WAL from the archive, by its restore_command"),
         );
@@ -164,7 +150,7 @@ pub(crate) fn check_store(model: &mut ModelMut) -> FollowUp {
             "the archive has a timeline {id} that isn't the primary's. A restore follows the newest timeline, unless \
              recovery_target_timeline names another"
         );
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::ForeignArchiveTimeline, Tone::Warn, text);
     }
 
     enforce_limit(model)
@@ -183,11 +169,11 @@ fn report_holes(model: &mut ModelMut) {
             count_with_noun(*count, "segment"),
             singular_or_plural(*count, "is", "are")
         );
-        model.log(Actor::Lab, Tone::Bad, text);
+        model.log(EntryKind::ArchiveHole, Tone::Bad, text);
     }
 
     if !known.is_empty() && model.archive.store.holes().is_empty() {
-        model.log(Actor::Lab, Tone::Good, "the archive has no hole any more");
+        model.log(EntryKind::ArchiveHole, Tone::Good, "the archive has no hole any more");
     }
 }
 
@@ -201,7 +187,7 @@ fn report_missing_history(model: &mut ModelMut) {
         && reported != missing
     {
         let text = restorable::describe_missing_history(model.group, id);
-        model.log(Actor::Lab, Tone::Bad, text);
+        model.log(EntryKind::HistoryFileMissing, Tone::Bad, text);
     }
 }
 
@@ -233,7 +219,7 @@ fn report_unstored_segment(model: &mut ModelMut, name: &NodeName) {
         "the archive_command of {name} has reported success for {segment}, and the lab's archive has no such file. PostgreSQL removes \
          what it takes for archived: unless the command stores it elsewhere, that WAL is lost"
     );
-    model.log(Actor::Lab, Tone::Bad, text);
+    model.log(EntryKind::SegmentNotStored, Tone::Bad, text);
 }
 
 /// Makes archiving fail when the store becomes full, and succeed again when it has space.
@@ -250,12 +236,12 @@ fn enforce_limit(model: &mut ModelMut) -> FollowUp {
         command: None,
     };
     let Some(why) = why else {
-        model.log(Actor::Lab, Tone::Good, "the archive has space again");
+        model.log(EntryKind::ArchiveSpace, Tone::Good, "the archive has space again");
         return follow_up;
     };
 
     model.log(
-        Actor::Lab,
+        EntryKind::ArchiveSpace,
         Tone::Bad,
         format!("the archive is full, so archiving fails: {why}"),
     );
@@ -264,7 +250,7 @@ fn enforce_limit(model: &mut ModelMut) -> FollowUp {
     let has_timeout = archiver.is_some_and(|archiver| archiver.has_timeout);
     if model.heartbeat && has_timeout {
         model.log(
-            Actor::Lab,
+            EntryKind::HeartbeatTurnedOff,
             Tone::Warn,
             "with archive_timeout the heartbeat alone would fill the disk: it is turned off",
         );
@@ -294,7 +280,7 @@ impl Group {
 
 impl Model<'_> {
     /// The archive's newest timeline, if it is newer than the primary's, or another one with the same number.
-    pub fn foreign_archive_timeline(self) -> Option<u32> {
+    pub(crate) fn foreign_archive_timeline(self) -> Option<u32> {
         let (&id, newest) = self.archive.store.timelines.last_key_value()?;
         let fork = newest.history.last()?.1;
 
@@ -376,7 +362,7 @@ impl Model<'_> {
     }
 
     /// The archive's contents and how far they restore, in a sentence.
-    pub fn describe_archive(self) -> String {
+    pub(crate) fn describe_archive(self) -> String {
         let store = &self.archive.store;
         let contents = format!(
             "the archive has {} and there {} {}, together {} of {}",

@@ -15,9 +15,10 @@ use crate::cluster::restore::target::{PointName, RestoreRequest};
 use crate::cluster::work::comparison::ComparisonSubject;
 use crate::cluster::work::exam::Trial;
 use crate::cluster::work::readers::ReaderPlan;
+use crate::vocabulary::durations::parse_micros;
 use crate::vocabulary::terms::CommitLevel;
 use crate::vocabulary::text::{joined, quote_input};
-use crate::vocabulary::units::{TIMES, format_exact, parse_quantity};
+use crate::vocabulary::units::{TIMES, format_exact};
 
 /// A type that an argument can have.
 pub(crate) trait Argument: Sized {
@@ -156,7 +157,7 @@ impl ArgumentError {
 /// Reads a time with its unit. The result and `limits` are in microseconds.
 pub(crate) fn parse_time(text: &str, limits: RangeInclusive<u64>) -> Result<u64, ArgumentError> {
     require(!text.is_empty(), "the time is missing")?;
-    let problem = match parse_quantity(text, TIMES) {
+    let problem = match parse_micros(text) {
         Some(us) if limits.contains(&us) => return Ok(us),
         Some(us) if us < *limits.start() => format!("is less than {}", format_exact(*limits.start(), TIMES)),
         Some(_) => format!("is more than {}", format_exact(*limits.end(), TIMES)),
@@ -194,12 +195,12 @@ pub(crate) fn parse_first_form<T>(forms: &[Form<T>], arguments: &str) -> Result<
 pub(crate) struct ArgCursor<'a>(pub &'a str);
 
 impl<'a> ArgCursor<'a> {
-    pub fn parse_next_word<T: Argument>(self) -> Result<(T, Self), ArgumentError> {
+    pub(crate) fn parse_next_word<T: Argument>(self) -> Result<(T, Self), ArgumentError> {
         let (word, rest) = self.split_word();
         Ok((self.parse_part(word)?, rest))
     }
 
-    pub fn skip_keyword(self, keyword: &'static str) -> Result<Self, ArgumentError> {
+    pub(crate) fn skip_keyword(self, keyword: &'static str) -> Result<Self, ArgumentError> {
         let (word, rest) = self.split_word();
         if word == keyword {
             Ok(rest)
@@ -211,11 +212,11 @@ impl<'a> ArgCursor<'a> {
         }
     }
 
-    pub fn parse_remainder<T: Argument>(self) -> Result<(T, Self), ArgumentError> {
+    pub(crate) fn parse_remainder<T: Argument>(self) -> Result<(T, Self), ArgumentError> {
         Ok((self.parse_part(self.0)?, Self("")))
     }
 
-    pub fn require_end(self) -> Result<(), ArgumentError> {
+    pub(crate) fn require_end(self) -> Result<(), ArgumentError> {
         if self.0.is_empty() { Ok(()) } else { Err(self.error()) }
     }
 

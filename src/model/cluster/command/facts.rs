@@ -118,7 +118,7 @@ impl CommandFacts {
     }
 
     /// What it does to the processes of this node.
-    pub fn effect_on(&self, node: &NodeName) -> Option<ProcessEffect> {
+    pub(crate) fn effect_on(&self, node: &NodeName) -> Option<ProcessEffect> {
         self.process_effect
             .as_ref()
             .filter(|(_, target)| target == node)
@@ -131,7 +131,7 @@ impl CommandFacts {
     }
 
     /// Whether it may move any standby to another upstream.
-    pub fn repoints_all(&self) -> bool {
+    pub(crate) fn repoints_all(&self) -> bool {
         self.repoints && self.observed_on == NodeScope::AllNodes
     }
 
@@ -152,7 +152,7 @@ impl CommandFacts {
     }
 
     /// Whether it ends processes of this node, or may do so as a side effect.
-    pub fn may_terminate_node(&self, node: &NodeName) -> bool {
+    pub(crate) fn may_terminate_node(&self, node: &NodeName) -> bool {
         self.starts_node(node)
             || matches!(
                 self.effect_on(node),

@@ -85,7 +85,7 @@ impl Command {
     }
 
     /// The word before the group's name; None if the command can't name one.
-    pub fn group_preposition(&self) -> Option<&'static str> {
+    pub(crate) fn group_preposition(&self) -> Option<&'static str> {
         let text = self.to_string();
         group_preposition_for_verb(text.split_whitespace().next()?)
     }

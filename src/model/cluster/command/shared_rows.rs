@@ -40,7 +40,7 @@ spellings! {
 
 impl SharedRowsCommand {
     /// The groups that it names.
-    pub fn named_groups(&self) -> &[GroupName; 2] {
+    pub(crate) fn named_groups(&self) -> &[GroupName; 2] {
         match self {
             Self::Conflict(_, sides)
             | Self::Diff { sides, .. }

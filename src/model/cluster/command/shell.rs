@@ -35,14 +35,6 @@ impl ShellCommand {
         let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
     }
-
-    /// Whether a text of the journal is a `shell` command or its output.
-    pub fn is_shown_in(text: &str) -> bool {
-        text.starts_with("shell ")
-            || ["`shell ", ": shell ", "; shell "]
-                .iter()
-                .any(|form| text.contains(form))
-    }
 }
 
 impl Command {

@@ -3,10 +3,10 @@
 //! ledger.
 
 use crate::cluster::command::Rate;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, WriterPlan};
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::work::client_limit;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::count_with_noun;
 use crate::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
 
@@ -82,7 +82,7 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
         }
         None => (Tone::Warn, format!("no group accepts the writes of {clients} now")),
     };
-    group.log(Actor::Lab, tone, text);
+    group.log(EntryKind::WriterTarget, tone, text);
     group.writer.away = to;
 }
 

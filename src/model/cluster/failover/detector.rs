@@ -52,7 +52,7 @@ impl fmt::Display for AutoFailover {
 
 impl AutoFailover {
     /// Time between two probes of a node.
-    pub fn probe_interval_ms(&self) -> u64 {
+    pub(crate) fn probe_interval_ms(&self) -> u64 {
         (self.timeout_ms / 10).clamp(20, 100)
     }
 }
@@ -110,16 +110,12 @@ impl FailoverCause {
 /// What the probes have shown of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProbeState {
-    #[serde(rename = "good")]
     answered_at: Option<Stamp>,
-    #[serde(rename = "refused")]
     refused_since: Option<Stamp>,
     wal: Lsn,
     /// When a standby last got new WAL, or was caught up.
-    #[serde(rename = "fed")]
     caught_up_at: Option<Stamp>,
     /// Whether it lacked WAL at the last probe.
-    #[serde(rename = "starves")]
     is_lagging: bool,
     /// Whether it had no free connection at the last probe.
     full: bool,
@@ -129,9 +125,7 @@ struct ProbeState {
 pub struct Detector {
     /// None while it is off.
     pub auto: Option<AutoFailover>,
-    #[serde(rename = "views")]
     states: BTreeMap<NodeName, ProbeState>,
-    #[serde(rename = "asked")]
     evaluated_at: Stamp,
 }
 
@@ -143,14 +137,14 @@ impl Detector {
     }
 
     /// Resets the lag timers: while a standby is being repointed, its lag says nothing about the primary.
-    pub fn reset_lag_timers(&mut self, now: Stamp) {
+    pub(crate) fn reset_lag_timers(&mut self, now: Stamp) {
         for state in self.states.values_mut() {
             state.caught_up_at = Some(now);
         }
     }
 
     /// Resets all timers after replab itself was stalled.
-    pub fn reset_timers(&mut self, now: Stamp) {
+    pub(crate) fn reset_timers(&mut self, now: Stamp) {
         for state in self.states.values_mut() {
             if state.answered_at.is_some() {
                 state.answered_at = Some(now);
@@ -204,7 +198,7 @@ impl Detector {
 
     /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was
     /// stalled.
-    pub fn detect_primary_failure(
+    pub(crate) fn detect_primary_failure(
         &mut self,
         now: Stamp,
         primary: &NodeName,
@@ -261,7 +255,7 @@ impl Detector {
 
     /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed
     /// some probes.
-    pub fn time_to_detection(
+    pub(crate) fn time_to_detection(
         &self,
         now: Stamp,
         primary: &NodeName,

@@ -93,7 +93,7 @@ impl Election<'_> {
     }
 
     /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
-    pub fn data_loss_risk_reason(&self, chosen: &NodeName) -> Option<String> {
+    pub(crate) fn data_loss_risk_reason(&self, chosen: &NodeName) -> Option<String> {
         let Some(rule) = self.rule else {
             return Some("the lab doesn't understand the current rule".to_owned());
         };

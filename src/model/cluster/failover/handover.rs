@@ -21,7 +21,6 @@ pub struct Timeline {
     /// When the lab learned of it.
     pub at: Stamp,
     /// Index in `Group::timelines` of the one it forked off, as two may have one number; None if unknown.
-    #[serde(rename = "off")]
     pub parent_index: Option<usize>,
 }
 
@@ -40,14 +39,11 @@ pub enum HandoverKind {
 pub enum PollPurpose {
     /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is
     /// elected.
-    #[serde(rename = "Counts")]
     Quorum,
     /// To elect: the old primary has ended, or isn't to be fenced.
     #[default]
-    #[serde(rename = "Decides")]
     Elect,
     /// To fence the old primary, which may still run, and then to elect.
-    #[serde(rename = "Fences")]
     FenceAndElect,
 }
 
@@ -60,7 +56,6 @@ pub struct Handover {
     pub old: Option<NodeName>,
     pub new: Option<NodeName>,
     /// When it began: the fault, or the moment the primary was asked to stop.
-    #[serde(rename = "began")]
     pub started_at: Stamp,
     /// Whether `started_at` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
@@ -91,10 +86,8 @@ pub struct Handover {
     /// Why it ended without a new primary, if so.
     pub failed: Option<String>,
     /// Whether that was because the old primary recovered, or another was promoted manually.
-    #[serde(rename = "called_off")]
     pub cancelled: bool,
     /// Why the new primary may lack writes under a durability guarantee, if so.
-    #[serde(rename = "doubt")]
     pub loss_risk: Option<String>,
     /// The unlogged tables, which are empty on the new primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -123,7 +116,7 @@ pub struct PhaseTimes {
 
 impl Handover {
     /// When the fault was detected; until then, when the handover began.
-    pub fn detected_or_started_at(&self) -> Stamp {
+    pub(crate) fn detected_or_started_at(&self) -> Stamp {
         self.detected.unwrap_or(self.started_at)
     }
 
@@ -142,7 +135,7 @@ impl Handover {
     }
 
     /// The names of the first three phases.
-    pub fn phase_names(&self) -> [&'static str; 3] {
+    pub(crate) fn phase_names(&self) -> [&'static str; 3] {
         match self.kind {
             HandoverKind::Failover(_) if self.by_patroni => ["lease", "election", "promotion"],
             HandoverKind::Switchover if self.by_patroni => ["stop", "election", "promotion"],

@@ -2,8 +2,8 @@
 //! answer.
 
 use crate::cluster::command::{Command, MemberCommand, PrimaryEffect, ProcessEffect};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::roles;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut, Node, NodeName};
 
 /// The standbys that still follow the old primary after a handover.
@@ -22,7 +22,7 @@ pub fn record_unrepointed_standbys(
 ) {
     if let Some((_, why)) = missed.iter().find(|(name, _)| name == old) {
         let text = format!("{old} is no primary any more, but doesn't stream yet: {why}");
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::LateStandby, Tone::Warn, text);
     }
 
     for name in unrepointed_standbys(model.view(), old, new) {
@@ -36,13 +36,13 @@ pub fn record_unrepointed_standbys(
         let source = model.node(&name).and_then(Node::source);
         if source.is_some_and(|source| source.peer.node.as_ref() == Some(new)) {
             let text = format!("{name} is repointed to {new}, but doesn't stream yet: {why}");
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::LateStandby, Tone::Warn, text);
             roles::set_upstream(model, &name, Some(new));
             continue;
         }
 
         let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::LateStandby, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());
     }
 }
@@ -77,7 +77,7 @@ pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
             let text = format!(
                 "{name} is back and still follows {old}, which is no longer the primary: repointing it to {primary}"
             );
-            model.log(Actor::Lab, Tone::Plain, text);
+            model.log(EntryKind::LateStandbyReturned, Tone::Plain, text);
             commands.push(
                 MemberCommand::Follow {
                     standby: name,

@@ -194,10 +194,20 @@ impl Group {
         self.timelines.iter().filter(|t| t.id == timeline).count() > 1
     }
 
+    /// Whether a node can't follow its upstream without `pg_rewind` or a new base backup.
+    pub fn has_diverged(&self, node: &Node) -> bool {
+        self.has_diverged_from(node, self.upstream_of(node))
+    }
+
+    /// The same for a node that is to get the WAL of `source`, directly or through other standbys.
+    pub fn has_diverged_from(&self, node: &Node, source: Option<&Node>) -> bool {
+        node.was_seen_diverged || source.is_some_and(|source| self.has_other_history_than(node, source))
+    }
+
     /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say;
     /// false if unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no
     /// number hides that.
-    pub fn has_diverged_from(&self, node: &Node, from: &Node) -> bool {
+    pub(crate) fn has_other_history_than(&self, node: &Node, from: &Node) -> bool {
         let Some(own) = node.history else { return false };
         let Some(theirs) = from.history else { return false };
 
@@ -209,7 +219,7 @@ impl Group {
     }
 
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
-    pub fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
+    pub(crate) fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
         let Some(a) = a.history else { return true };
         let Some(b) = b.history else { return true };
 
@@ -219,9 +229,9 @@ impl Group {
     }
 
     /// Whether a node's history has diverged from that of the lab's primary.
-    pub fn has_diverged_from_primary(&self, node: &Node) -> bool {
+    pub fn has_other_history_than_primary(&self, node: &Node) -> bool {
         self.primary_node()
-            .is_some_and(|primary| primary.name != node.name && self.has_diverged_from(node, primary))
+            .is_some_and(|primary| primary.name != node.name && self.has_other_history_than(node, primary))
     }
 
     /// The node that created this node's timeline, if another timeline has the same number.

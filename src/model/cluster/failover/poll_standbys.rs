@@ -7,11 +7,11 @@ use crate::cluster::failover::detector::{AutoFailover, FailoverCause, Probe};
 use crate::cluster::failover::election::{Election, ElectionResult, PollAnswer, describe_missing_quorum};
 use crate::cluster::failover::handover::{Handover, HandoverKind, PollPurpose};
 use crate::cluster::failover::promotion::prepare_writer;
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
-use crate::cluster::nodes::recovery::format_delay;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::replication::sync_rule::SyncRule;
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::text::{joined, singular_or_plural};
 use crate::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
@@ -43,7 +43,7 @@ pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Eff
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::ProbeRefused, Tone::Warn, text);
     }
     fail_over_if_primary_dead(model)
 }
@@ -84,7 +84,7 @@ pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
     };
 
     model.log(
-        Actor::Lab,
+        EntryKind::PrimaryFailed,
         Tone::Bad,
         format!("{primary} {}: {then}", cause.description()),
     );
@@ -186,7 +186,7 @@ fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
             "{} still answers, so it is fenced: killed before a standby is promoted",
             old.name
         );
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::Fencing, Tone::Warn, text);
     }
 
     if let Some(h) = model.handover_mut(id) {
@@ -245,7 +245,7 @@ pub fn cancel_obsolete_election(model: &mut ModelMut, id: OpId) -> Option<String
     // What the detector has seen led to this failover, and must not lead to the next.
     model.group.detector.reset(model.shared.now);
     model.handover_mut(id)?.cancelled = true;
-    model.log(Actor::Lab, Tone::Good, why.clone());
+    model.log(EntryKind::ElectionCancelled, Tone::Good, why.clone());
     Some(why)
 }
 
@@ -265,7 +265,7 @@ fn election_candidates(model: Model) -> Vec<NodeName> {
     model
         .nodes
         .iter()
-        .filter(|n| n.is_standby() && !model.has_diverged_from_primary(n) && ours(n))
+        .filter(|n| n.is_standby() && !model.has_other_history_than_primary(n) && ours(n))
         .map(|n| n.name.clone())
         .collect()
 }
@@ -379,11 +379,13 @@ pub fn on_poll_result(
         }
         ElectionResult::Elected { node, loss_risk } => {
             let tone = if loss_risk.is_some() { Tone::Warn } else { Tone::Plain };
-            model.log_with_steps(
-                Actor::Lab,
-                tone,
-                describe_election(model.view(), answers, &node, loss_risk.as_deref()),
-                steps,
+            model.add_entry(
+                JournalEntry::new(
+                    EntryKind::Elected,
+                    tone,
+                    describe_election(model.view(), answers, &node, loss_risk.as_deref()),
+                )
+                .with_steps(steps),
             );
             Ok(promote_elected_standby(model, id, node, loss_risk))
         }
@@ -431,7 +433,7 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
     }
 
     let mut effects = prepare_writer(model.view(), &node);
-    let can_follow = |n: &&Node| n.name != node && n.is_running() && !model.has_diverged_from_primary(n);
+    let can_follow = |n: &&Node| n.name != node && n.is_running() && !model.has_other_history_than_primary(n);
     let standbys = match &model.primary {
         Some(old) => model
             .standbys_of(old)
@@ -490,10 +492,13 @@ pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Op
     let op = model.shared.ops.get_mut(&id)?;
     let command = lossy_failover_command();
     op.command = Some(command.clone());
-    model.log(
-        origin.into(),
-        Tone::Plain,
-        format!("{command}: the election continues with the standbys that answer"),
+    model.add_entry(
+        JournalEntry::new(
+            EntryKind::Command(command.clone()),
+            Tone::Plain,
+            format!("{command}: the election continues with the standbys that answer"),
+        )
+        .by(origin.into()),
     );
     Some(id)
 }
@@ -507,7 +512,7 @@ fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, who
         let text = format!(
             "the election waits for {whom}: {progress_text}; without them acknowledged writes could be lost{hint}"
         );
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::ElectionWaits, Tone::Warn, text);
     }
 }
 

@@ -3,10 +3,10 @@
 
 use crate::cluster::failover::handover::{Handover, Timeline};
 use crate::cluster::failover::late_standbys;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::Role;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
@@ -69,7 +69,7 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
         Ok(tables) => tables,
         Err(why) => {
             let text = format!("any unlogged tables are empty on {node}, but the lab could not list them: {why}");
-            return model.log(Actor::Lab, Tone::Warn, text);
+            return model.log(EntryKind::UnloggedTables, Tone::Warn, text);
         }
     };
 
@@ -89,7 +89,7 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
         "the unlogged {subject} {}{more} {has} rows, if there were any: unlogged rows are not in the WAL, so {node} never received them",
         joined(tables.iter().take(NAMED), ", ")
     );
-    model.log(Actor::Lab, Tone::Warn, text);
+    model.log(EntryKind::UnloggedTables, Tone::Warn, text);
     if let Some(handover) = model.handover_mut(id) {
         handover.unlogged_tables = tables;
     }
@@ -168,7 +168,7 @@ pub fn start_timeline(
     }
 
     // A standby whose log says that it can't follow has stayed on the timeline that it had.
-    if model.node(name).is_some_and(|n| !n.reported.forked) {
+    if model.node(name).is_some_and(|n| !n.was_seen_diverged) {
         model.advance_history(name, timeline.saturating_sub(1));
     }
 
@@ -255,7 +255,7 @@ fn report_handover_timings(model: &mut ModelMut) {
     };
     if let Some(sentence) = h.timing_summary() {
         h.reported = true;
-        model.log(Actor::Lab, Tone::Good, sentence);
+        model.log(EntryKind::HandoverTimings, Tone::Good, sentence);
     }
 }
 

@@ -2,7 +2,7 @@
 //! another primary.
 
 use crate::cluster::failover::election::{Election, PollAnswer};
-use crate::vocabulary::journal::Tone;
+use crate::cluster::journal::Tone;
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Node, NodeName, Stamp};
 
@@ -38,7 +38,7 @@ impl Group {
 
     /// What promoting `chosen` would mean, in sentences: which nodes are ahead of it, and what its delay or recovery
     /// target does. None if there is nothing to warn about.
-    pub fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
+    pub(crate) fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
         if self.is_restored_copy(chosen) {
             return None;
         }
@@ -101,7 +101,7 @@ impl Group {
         let promoted = self.node(chosen)?;
         if let Some(primary) = &self.primary
             && standby_position.is_none()
-            && self.has_diverged_from_primary(promoted)
+            && self.has_other_history_than_primary(promoted)
         {
             return Some(format!("{chosen} is on another history than {primary}"));
         }
@@ -118,13 +118,14 @@ impl Group {
             let node = n.name.clone();
             let sample = n.sample.as_ref()?;
             if let Some(position) = standby_position {
-                let has_followed = || sample.timeline > position.timeline && !self.has_diverged_from(n, promoted);
+                let has_followed = || sample.timeline > position.timeline && !self.has_other_history_than(n, promoted);
                 if n.name == *chosen || has_followed() {
                     return Some(PollAnswer { node, ..*position });
                 }
             }
 
-            let is_asked = n.is_standby() && self.has_own_system_identifier(n) && !self.has_diverged_from_primary(n);
+            let is_asked =
+                n.is_standby() && self.has_own_system_identifier(n) && !self.has_other_history_than_primary(n);
             is_asked.then_some(PollAnswer {
                 node,
                 timeline: sample.timeline,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::log::events::LogEvent;
 use crate::cluster::log::known_errors::{self, KnownError};
 use crate::cluster::log::pattern;
 use crate::cluster::nodes::sample::{LogLine, ServerProcess};
@@ -21,9 +22,6 @@ const LINES: usize = 12;
 
 /// A server may still answer a sample this long after it was asked to shut down.
 const LAST_ANSWER_MS: u64 = 1_000;
-
-/// The LOG messages with which a run begins to accept connections.
-const READY: &str = "database system is ready to accept";
 
 /// What a worker logs that has lost its publisher, or can't reach it.
 const CONNECTION_ERRORS: [&str; 5] = [
@@ -80,7 +78,7 @@ impl LoggedError {
 
     /// None where `log_line_prefix` doesn't have it, and for a LOG or a WARNING.
     pub fn sqlstate(&self) -> Option<&str> {
-        self.message.origin.as_ref()?.sqlstate.as_deref()
+        self.message.sqlstate()
     }
 
     /// Its lines as the log has them, without their prefixes.
@@ -97,7 +95,7 @@ impl LoggedError {
         for line in all {
             // A line without a severity continues the one before.
             if !line.severity.is_empty() {
-                is_quoted = !["HINT", "CONTEXT"].contains(&line.severity.as_str());
+                is_quoted = !["HINT", "CONTEXT", "LOCATION", "BACKTRACE"].contains(&line.severity.as_str());
             }
             if is_quoted {
                 texts.push(line.text.trim());
@@ -117,17 +115,17 @@ impl LoggedError {
     }
 
     /// Whether a worker has lost its publisher, or can't reach it.
-    pub fn is_connection_error(&self) -> bool {
+    pub(crate) fn is_connection_error(&self) -> bool {
         CONNECTION_ERRORS.iter().any(|words| self.message().contains(words))
     }
 
     /// The replication origin whose change failed, such as "pg_16412" (manual, Logical Replication, Conflicts).
-    pub fn replication_origin(&self) -> Option<&str> {
+    pub(crate) fn replication_origin(&self) -> Option<&str> {
         self.apply_context()?.split('"').next()
     }
 
     /// Where the transaction ends that a worker couldn't apply.
-    pub fn transaction_end(&self) -> Option<Lsn> {
+    pub(crate) fn transaction_end(&self) -> Option<Lsn> {
         self.apply_context()?
             .rsplit_once(", finished at ")?
             .1
@@ -193,7 +191,7 @@ impl LoggedErrors {
     }
 
     /// The last request of this run to shut down.
-    pub fn shutdown_request(&self) -> Option<&ShutdownRequest> {
+    pub(crate) fn shutdown_request(&self) -> Option<&ShutdownRequest> {
         self.shutdown_request.as_ref()
     }
 
@@ -284,30 +282,20 @@ impl LoggedErrors {
 
     /// Follows a message that is no error.
     fn follow_run(&mut self, at: Stamp, line: &LogLine) {
-        let text = line.text.as_str();
-        if line.severity != "LOG" {
-            return;
-        }
-
-        let requested_mode = text
-            .strip_prefix("received ")
-            .and_then(|rest| rest.strip_suffix(" shutdown request"));
-        if let Some(mode) = requested_mode {
+        let Some(event) = line.event() else { return };
+        if let LogEvent::ShutdownRequested(mode) = event {
             let mode = mode.to_owned();
             self.shutdown_request = Some(ShutdownRequest { mode, at });
-        } else if text.starts_with("starting PostgreSQL") {
+        } else if event == LogEvent::Starting {
             self.begin_run();
-        } else if text.starts_with(READY) {
+        } else if event == LogEvent::Ready {
             self.is_open = true;
             self.is_exit_reported = false;
-        } else if text == "database system is shut down" {
+        } else if event == LogEvent::ShutDown {
             self.on_exit();
-        } else if let Some(ServerProcess::LogicalWorker(pid)) = line.process()
-            && let Some(mut values) = pattern::find("for subscription \"{name}\"", text)
-        {
+        } else if let LogEvent::WorkerStarted(pid, subscription) = event {
             self.workers.truncate(WORKERS - 1);
-            self.workers
-                .push_front((pid, values.remove("name").unwrap_or_default()));
+            self.workers.push_front((pid, subscription.to_owned()));
         }
     }
 
@@ -413,7 +401,7 @@ impl LoggedErrors {
 impl Node {
     /// The last error of a subscription's workers. One that names no subscription counts only if there is no other,
     /// or if it is the launcher's warning that it can't start a worker.
-    pub fn last_error_of(&self, subscription: &SampledSubscription) -> Option<&LoggedError> {
+    pub(crate) fn last_error_of(&self, subscription: &SampledSubscription) -> Option<&LoggedError> {
         let is_only_one = self.setup().is_some_and(|setup| setup.subscriptions.len() == 1);
         self.errors
             .all(Activity::Apply)

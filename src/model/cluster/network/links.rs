@@ -177,7 +177,7 @@ impl LinkSelector {
     }
 
     /// Whether these are the same links, in a lab with these nodes.
-    pub fn is_same_as<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
+    pub(crate) fn is_same_as<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
         let sorted = |which: &Self| {
             let mut pairs = which.directed_pairs(nodes.clone());
             pairs.sort();
@@ -187,14 +187,14 @@ impl LinkSelector {
     }
 
     /// Whether there are links between nodes among them, not only links of the clients.
-    pub fn includes_node_to_node_link<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> bool {
+    pub(crate) fn includes_node_to_node_link<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> bool {
         self.directed_pairs(nodes)
             .iter()
             .any(|(a, b)| a.node().is_some() && b.node().is_some())
     }
 
     /// The ends that are named.
-    pub fn named_ends(&self) -> Vec<&LinkEnd> {
+    pub(crate) fn named_ends(&self) -> Vec<&LinkEnd> {
         match self {
             Self::Between(a, b) | Self::Toward(a, b) => vec![a, b],
             Self::Across(left, right) => left.iter().chain(right).collect(),
@@ -212,7 +212,6 @@ pub struct LinkFault {
     pub to: LinkEnd,
     /// Whether both directions have it.
     pub both: bool,
-    #[serde(rename = "harm")]
     pub kind: LinkFaultKind,
 }
 
@@ -275,12 +274,12 @@ impl Links {
     }
 
     /// The faults of the direction from one node to another.
-    pub fn faults_between_nodes(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
+    pub(crate) fn faults_between_nodes(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
         self.direction_faults(&LinkEnd::Node(from.clone()), &LinkEnd::Node(to.clone()))
     }
 
     /// The faults of both directions: from `a` to `b`, and back.
-    pub fn faults_in_both_directions(&self, a: &LinkEnd, b: &LinkEnd) -> [DirectionFaults; 2] {
+    pub(crate) fn faults_in_both_directions(&self, a: &LinkEnd, b: &LinkEnd) -> [DirectionFaults; 2] {
         [self.direction_faults(a, b), self.direction_faults(b, a)]
     }
 
@@ -320,7 +319,7 @@ impl Links {
     }
 
     /// Removes all faults of the clients' links.
-    pub fn heal_clients(&mut self) {
+    pub(crate) fn heal_clients(&mut self) {
         self.0
             .retain(|(a, b), _| *a != LinkEnd::Client && *b != LinkEnd::Client);
     }

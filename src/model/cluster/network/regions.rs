@@ -75,11 +75,6 @@ impl Regions {
         self.placements.get(node).map(|placement| &placement.region)
     }
 
-    /// The region of the clients that write to a node.
-    pub fn client_region(&self, node: &NodeName) -> Option<&RegionName> {
-        self.placements.get(node).map(|placement| &placement.clients)
-    }
-
     /// All regions that have nodes or clients, each once.
     pub fn region_names(&self) -> Vec<&RegionName> {
         let ends = self
@@ -98,7 +93,7 @@ impl Regions {
     }
 
     /// All directions between a region and the others, including those of its clients.
-    pub fn directions_crossing(&self, region: &RegionName) -> Directions {
+    pub(crate) fn directions_crossing(&self, region: &RegionName) -> Directions {
         let is_in = |at: &RegionName| at == region;
         let mut found = Vec::new();
         for (node, placement) in &self.placements {
@@ -138,7 +133,7 @@ impl Regions {
     }
 
     /// Sets the distance between two regions.
-    pub fn set_distance(&mut self, between: &[RegionName; 2], round_trip_us: u64) {
+    pub(crate) fn set_distance(&mut self, between: &[RegionName; 2], round_trip_us: u64) {
         self.distances
             .retain(|distance| !distance.is_between(&between[0], &between[1]));
         self.distances.push(Distance {
@@ -159,14 +154,14 @@ impl Regions {
     }
 
     /// The round trip between two nodes without any fault.
-    pub fn node_round_trip_us(&self, a: &NodeName, b: &NodeName) -> u64 {
+    pub(crate) fn node_round_trip_us(&self, a: &NodeName, b: &NodeName) -> u64 {
         self.region(a)
             .zip(self.region(b))
             .map_or(0, |(a, b)| self.region_round_trip_us(a, b))
     }
 
     /// The round trip between a node and its clients without any fault.
-    pub fn client_round_trip_us(&self, node: &NodeName) -> u64 {
+    pub(crate) fn client_round_trip_us(&self, node: &NodeName) -> u64 {
         self.placements.get(node).map_or(0, |placement| {
             self.region_round_trip_us(&placement.clients, &placement.region)
         })
@@ -181,7 +176,7 @@ impl Regions {
     }
 
     /// The longest round trip between a node and any other node or its clients, in microseconds.
-    pub fn longest_round_trip_us(&self, node: &NodeName) -> u64 {
+    pub(crate) fn longest_round_trip_us(&self, node: &NodeName) -> u64 {
         self.placements
             .keys()
             .map(|other| self.node_round_trip_us(node, other))

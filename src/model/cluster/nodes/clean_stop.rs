@@ -2,8 +2,8 @@
 //! WAL to standbys and subscribers, and waits until they confirm it.
 
 use crate::cluster::command::{PowerAction, PrimaryEffect};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::network::links::LinkEnd;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::{capitalize, joined};
 use crate::{Model, ModelMut, Node, NodeName, Op};
 
@@ -43,7 +43,7 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
     let text = format!(
         "{node} is still shutting down. PostgreSQL waits until each connected standby and subscriber has confirmed all WAL. {reasons}. {healed}`kill {node}` doesn't wait"
     );
-    model.log(Actor::Lab, Tone::Warn, text);
+    model.log(EntryKind::SlowStop, Tone::Warn, text);
 }
 
 /// The node whose clean shutdown this operation has long been waiting for, unless that was explained already.

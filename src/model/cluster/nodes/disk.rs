@@ -1,9 +1,8 @@
 //! Stops the writer while the disk of the nodes' data is nearly full.
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
-use crate::cluster::nodes::sample::LogLine;
 use crate::cluster::work::client_limit;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::format_bytes;
 use crate::{Lab, LabStage, ModelMut, NodeName};
 
@@ -38,14 +37,13 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
             "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is paused. \
              Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
-        lab.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
+        lab.shared.log(EntryKind::DiskFloor, Tone::Bad, text);
     } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
         lab.shared.disk_low = false;
-        lab.shared.announce(
-            Actor::Lab,
+        lab.shared.log(
+            EntryKind::DiskFloor,
             Tone::Good,
             format!("{left} are free again: the writer resumes"),
-            Vec::new(),
         );
     } else {
         return Vec::new();
@@ -61,32 +59,27 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
     })
 }
 
-/// A server reports a full disk only in its log; clients see failed writes or a lost connection.
-pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    // Shared memory lies in /dev/shm, whose size says nothing about the disk.
-    let is_memory = |line: &LogLine| line.text.contains("shared memory segment");
-    let is_out_of_space = |line: &LogLine| line.text.contains("No space left on device");
-    if let Some(line) = lines.iter().find(|line| is_out_of_space(line) && is_memory(line)) {
-        let text = format!(
-            "a query on {name} failed: it needs more shared memory than /dev/shm has free ({}). The disk is not full, and {name} keeps running. \
-             A lower `work_mem` or `max_parallel_workers_per_gather` helps",
-            line.text
-        );
-        model.log(Actor::Lab, Tone::Warn, text);
-    }
+/// Reports a query that has failed with this message, because /dev/shm is full.
+pub fn report_full_shared_memory(model: &mut ModelMut, name: &NodeName, message: &str) {
+    let text = format!(
+        "a query on {name} failed: it needs more shared memory than /dev/shm has free ({message}). The disk is not full, and {name} keeps running. \
+         A lower `work_mem` or `max_parallel_workers_per_gather` helps"
+    );
+    model.log(EntryKind::SharedMemoryFull(name.clone()), Tone::Warn, text);
+}
 
-    let is_disk_full = |line: &LogLine| is_out_of_space(line) && !is_memory(line);
+/// A server reports a full disk only in its log; clients see failed writes or a lost connection.
+pub fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node_mut(name) else { return };
-    if node.reported.disk_full || !lines.iter().any(is_disk_full) {
+    if std::mem::replace(&mut node.reported.disk_full, true) {
         return;
     }
 
-    node.reported.disk_full = true;
     let text = format!(
         "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
          there. Free disk space, or remove slots and nodes that keep WAL"
     );
-    model.log(Actor::Lab, Tone::Bad, text);
+    model.log(EntryKind::DiskFull(name.clone()), Tone::Bad, text);
 }
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.

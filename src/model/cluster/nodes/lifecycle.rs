@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::downtime;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::sample::NodeState;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{LabStage, Model, ModelMut, NodeName, Stamp};
 
 /// A server's last log lines may arrive this long after its exit.
@@ -58,7 +58,7 @@ pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) 
         } else {
             format!("{name} was started by hand")
         };
-        model.log(Actor::Lab, Tone::Good, text);
+        model.log(EntryKind::Started(name.clone()), Tone::Good, text);
     }
 }
 
@@ -116,5 +116,5 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
 
     node.reported.exit = None;
     node.errors.mark_exit_reported();
-    model.log(Actor::Lab, tone, text);
+    model.log(EntryKind::Exited(name.clone()), tone, text);
 }

@@ -12,6 +12,7 @@ use crate::cluster::nodes::setup::{Setup, Source};
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::standby_settings::Shortfall;
 use crate::diagnosis::reports::OngoingProblem;
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::WalStatus;
 use crate::{Group, Lsn, NodeName, Stamp};
 
@@ -64,23 +65,18 @@ pub struct Node {
     /// The last successful sample.
     pub sample: Option<Sample>,
     /// When the last successful sample arrived.
-    #[serde(rename = "seen")]
     pub sampled_at: Option<Stamp>,
     /// The position in the sample before `sample`; None if the node had another role then.
-    #[serde(rename = "before")]
     pub previous_position: Option<SampledPosition>,
     /// Bytes of WAL per second between the last three samples, the latest first.
-    #[serde(rename = "grew")]
     pub wal_rates: [u64; 2],
     /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
-    #[serde(rename = "acted")]
     pub last_action_at: Option<Stamp>,
     /// Since when it can't be sampled, and why.
-    pub unreachable: Option<(Stamp, String)>,
+    pub unreachable: Option<(Stamp, ErrorReport)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
     pub phase: Option<String>,
     /// The settings that were changed on this node since it was created: each name, with the value that the lab wrote.
-    #[serde(rename = "changed")]
     pub changed_settings: BTreeMap<String, String>,
     /// The lines of its files that differ from the defaults, and when `files` last read them.
     pub files: Option<(Stamp, SqlResult)>,
@@ -94,10 +90,11 @@ pub struct Node {
     pub replay_stalled_since: Option<Stamp>,
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
     pub history: Option<usize>,
+    /// Whether its log or its history has shown that it can't follow its upstream. Ask [`Group::has_diverged`].
+    pub was_seen_diverged: bool,
     /// The setting that its log last reported as too low for replay, until that is fixed.
     pub shortfall: Option<Shortfall>,
     /// Whether the user paused replay, as far as the lab knows.
-    #[serde(rename = "paused_by_hand")]
     pub paused_by_user: bool,
     /// Whether its log has reported, since its last start, that it paused at its recovery target.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -121,8 +118,6 @@ pub struct ReportedState {
     pub unreachable: bool,
     /// The state of its link to its upstream.
     pub link: String,
-    /// Whether its history has forked from its upstream's.
-    pub forked: bool,
     /// Whether it is a second primary.
     pub rival: bool,
     /// The status of each of its slots.
@@ -132,7 +127,7 @@ pub struct ReportedState {
     /// The process that holds a lock which others wait for.
     pub lock_holder: Option<i32>,
     /// The address in a standby's `primary_conninfo`, if it leads to no node.
-    #[serde(default, rename = "astray")]
+    #[serde(default)]
     pub unknown_upstream: Option<String>,
     /// An exit that is not reported yet.
     #[serde(default)]
@@ -167,6 +162,7 @@ impl Node {
             errors: LoggedErrors::default(),
             replay_stalled_since: None,
             history: None,
+            was_seen_diverged: false,
             shortfall: None,
             paused_by_user: false,
             reached_target: false,
@@ -234,7 +230,7 @@ impl Node {
     }
 
     /// Whether one of its subscriptions leads to this node.
-    pub fn subscribes_to(&self, publisher: &NodeName) -> bool {
+    pub(crate) fn subscribes_to(&self, publisher: &NodeName) -> bool {
         self.setup().is_some_and(|s| {
             s.subscriptions
                 .iter()
@@ -243,7 +239,7 @@ impl Node {
     }
 
     /// `synchronous_standby_names` in its last sample.
-    pub fn sync_rule_text(&self) -> Option<&str> {
+    pub(crate) fn sync_rule_text(&self) -> Option<&str> {
         Some(&self.sample.as_ref()?.settings.synchronous_standby_names)
     }
 
@@ -296,13 +292,13 @@ impl Group {
 
     /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the
     /// server itself last.
-    pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
+    pub(crate) fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
         let named = self.nodes.iter().filter(|node| node.connects_as(name));
         named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))
     }
 
     /// Whether a node's last sample shows a copy of this group's cluster.
-    pub fn has_own_system_identifier(&self, node: &Node) -> bool {
+    pub(crate) fn has_own_system_identifier(&self, node: &Node) -> bool {
         node.sample
             .as_ref()
             .is_some_and(|s| Some(s.system_identifier) == self.system_identifier)

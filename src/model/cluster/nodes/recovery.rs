@@ -8,9 +8,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::nodes::sample::{LogLine, Role, Sample};
-use crate::vocabulary::journal::{Actor, Tone};
-use crate::vocabulary::units::{TIMES, format_exact};
+use crate::cluster::journal::{EntryKind, Tone};
+use crate::cluster::nodes::sample::{Role, Sample};
+use crate::vocabulary::durations::format_delay;
 use crate::{Group, Lsn, ModelMut, Node, NodeName};
 
 /// Where a standby stops replaying. Only a restart changes it.
@@ -36,7 +36,7 @@ impl RecoveryTarget {
     }
 
     /// The commands after which `node` replays all WAL again.
-    pub fn removal_advice(&self, node: &NodeName) -> String {
+    pub(crate) fn removal_advice(&self, node: &NodeName) -> String {
         format!(
             "`file {node} postgresql.conf {} = ''` and `restart {node}` remove the target",
             self.setting
@@ -63,7 +63,7 @@ impl Sample {
 
     /// The replay position of a paused or delayed standby that has a recovery target. A promotion may stop there,
     /// because the WAL received after it may lie beyond the target.
-    pub fn promotion_limit(&self) -> Option<Lsn> {
+    pub(crate) fn promotion_limit(&self) -> Option<Lsn> {
         let is_held = self.replay_paused || self.apply_delay_ms().is_some();
         if is_held && self.recovery_target().is_some() {
             self.replayed
@@ -115,7 +115,7 @@ impl Node {
     }
 
     /// Whether a start may end its recovery, by its last sample and by what the lab has written into its files since.
-    pub fn promotes_at_recovery_target(&self) -> bool {
+    pub(crate) fn promotes_at_recovery_target(&self) -> bool {
         let sampled = self.recovery_target().map(|target| &target.action);
         self.changed_settings
             .get("recovery_target_action")
@@ -135,11 +135,6 @@ impl Group {
     }
 }
 
-/// A delay as the setting spells it: `1h`, `500ms`.
-pub fn format_delay(ms: u64) -> String {
-    format_exact(ms.saturating_mul(1_000), TIMES)
-}
-
 /// Reports a recovery target that a standby didn't have in its `previous` sample. It may have come with copied files.
 pub(crate) fn report_new_target(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
     let Some(target) = model.node(name).and_then(Node::recovery_target) else {
@@ -155,27 +150,21 @@ pub(crate) fn report_new_target(model: &mut ModelMut, name: &NodeName, previous:
         _ => "pauses replay",
     };
     let text = format!("{name} has a recovery target, {target}: there it {action}");
-    model.log(Actor::Lab, Tone::Warn, text);
+    model.log(EntryKind::RecoveryTargetSet(name.clone()), Tone::Warn, text);
 }
 
 /// Notes that a standby has paused at its target. SQL shows the same as for any other pause; only the log says which it
 /// is.
-pub(crate) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
-    for line in lines.iter().filter(|line| line.severity == "LOG") {
-        let Some(node) = model.node_mut(name) else { return };
-        if line.text.starts_with("starting PostgreSQL") {
-            node.reached_target = false;
-        } else if line.text == "pausing at the end of recovery" && !node.reached_target {
-            node.reached_target = true;
-            if node.is_restored {
-                continue;
-            }
-
-            let text = format!(
-                "{name} has paused at its recovery target. `promote {name}` or resuming replay ends recovery there, and \
-                 discards any later WAL"
-            );
-            model.log(Actor::Lab, Tone::Warn, text);
-        }
+pub(crate) fn on_paused_at_target(model: &mut ModelMut, name: &NodeName) {
+    let Some(node) = model.node_mut(name) else { return };
+    let was_known = std::mem::replace(&mut node.reached_target, true);
+    if was_known || node.is_restored {
+        return;
     }
+
+    let text = format!(
+        "{name} has paused at its recovery target. `promote {name}` or resuming replay ends recovery there, and \
+         discards any later WAL"
+    );
+    model.log(EntryKind::RecoveryTargetReached(name.clone()), Tone::Warn, text);
 }

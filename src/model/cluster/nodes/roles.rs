@@ -19,11 +19,11 @@ use crate::cluster::command::{Command, PrimaryEffect};
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::failover::promotion;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::recovery;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::nodes::setup::{Setup, Source};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
 
 /// For this long after a command's result, a sample that contradicts it may be older than the command, or than its
@@ -34,7 +34,6 @@ const SETTLE_MS: u64 = 500;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenPromotion {
     /// The node, and how much WAL it had as a standby.
-    #[serde(rename = "had")]
     standby_position: PollAnswer,
     /// The name that the old primary's rule knew it by.
     application_name: String,
@@ -70,7 +69,7 @@ pub fn set_standby_of(model: &mut ModelMut, name: &NodeName, upstream: &NodeName
 fn store_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeName>) {
     if let Some(node) = model.node_mut(name) {
         node.upstream = upstream.cloned();
-        node.reported.forked = false;
+        node.was_seen_diverged = false;
     }
 }
 
@@ -180,7 +179,7 @@ fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Opti
     model.node_mut(name)?.reported.unknown_upstream = unknown_upstream;
     if let Some(source) = source {
         let (tone, text) = describe_source(name, source, upstream);
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::UpstreamChanged(name.clone()), tone, text);
     }
 
     if !has_moved {
@@ -244,7 +243,7 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
     let running: Vec<NodeName> = model.nodes.iter().filter(runs).map(|n| n.name.clone()).collect();
     if let Some(name) = running.first() {
         model.log(
-            Actor::Lab,
+            EntryKind::PrimaryChanged,
             Tone::Warn,
             format!("{name} accepts writes, and becomes the lab's primary"),
         );
@@ -257,7 +256,7 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
 
     let Some(old) = demoted else { return Vec::new() };
     model.log(
-        Actor::Lab,
+        EntryKind::PrimaryChanged,
         Tone::Warn,
         format!("{old} is a standby now: there is no primary until one is promoted"),
     );
@@ -299,7 +298,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
     let timeline = node.sample.as_ref().map_or(0, |s| s.timeline);
     if model.patroni.is_some() {
         model.log(
-            Actor::Lab,
+            EntryKind::PrimaryChanged,
             Tone::Good,
             format!("{name} is the primary, on timeline {timeline}"),
         );
@@ -311,7 +310,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
     let risk = loss_risk
         .as_ref()
         .map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
-    model.log(Actor::Lab, tone, text + &risk);
+    model.log(EntryKind::PrimaryChanged, tone, text + &risk);
     promotion::become_primary(model, name, loss_risk)
 }
 
@@ -324,7 +323,7 @@ impl ModelMut<'_> {
             if !node.has_logged_shortfall_since_start() {
                 node.shortfall = None;
             }
-            node.reported.forked = false;
+            node.was_seen_diverged = false;
         }
 
         let verification = self.verification.take();

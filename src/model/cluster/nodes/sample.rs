@@ -10,6 +10,7 @@ use crate::cluster::archive::listing::StoreListing;
 use crate::cluster::network::links::Traffic;
 use crate::cluster::nodes::setup::Setup;
 use crate::cluster::patroni::observations::PatroniObservation;
+use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::{Stream, SyncState, WalStatus};
 use crate::{Lsn, NodeName};
 
@@ -226,7 +227,7 @@ pub struct SubscriptionRow {
 
 impl SubscriptionRow {
     /// How many conflicts of these kinds happened.
-    pub fn conflict_count(&self, conflict_kinds: &[&str]) -> u64 {
+    pub(crate) fn conflict_count(&self, conflict_kinds: &[&str]) -> u64 {
         conflict_kinds.iter().filter_map(|kind| self.conflicts.get(*kind)).sum()
     }
 }
@@ -250,8 +251,8 @@ pub struct LogLine {
     pub severity: String,
     /// The message without the prefix.
     pub text: String,
-    /// What the prefix says, on errors and on the lines of logical replication workers. None on other lines, and with a
-    /// `log_line_prefix` other than the lab's.
+    /// What the prefix says, on errors and on LOG messages. None on other lines, with a `log_line_prefix` other than
+    /// the lab's, and on most LOG messages in the recordings of released versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<LogOrigin>,
 }
@@ -260,7 +261,7 @@ pub struct LogLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOrigin {
     pub process: ServerProcess,
-    /// None on a line that is no error, and for [`ServerProcess::Other`].
+    /// None on a line that is no error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sqlstate: Option<String>,
 }
@@ -293,10 +294,15 @@ impl LogLine {
         self.origin.as_ref().map(|origin| origin.process)
     }
 
+    /// None where `log_line_prefix` doesn't have it, and on a line that is no error.
+    pub fn sqlstate(&self) -> Option<&str> {
+        self.origin.as_ref()?.sqlstate.as_deref()
+    }
+
     /// Whether it belongs to the message before it. A message's further lines begin with a blank.
-    pub fn is_detail(&self) -> bool {
+    pub(crate) fn is_detail(&self) -> bool {
         match self.severity.as_str() {
-            "DETAIL" | "HINT" | "CONTEXT" | "STATEMENT" | "QUERY" => true,
+            "DETAIL" | "HINT" | "CONTEXT" | "STATEMENT" | "QUERY" | "LOCATION" | "BACKTRACE" => true,
             "" => self.text.starts_with(' '),
             _ => false,
         }
@@ -318,7 +324,7 @@ pub enum NodeObservation {
     /// The server answered.
     Sample(Box<Sample>),
     /// The server could not be queried, and why.
-    Unreachable(String),
+    Unreachable(ErrorReport),
     /// The container or process changed state.
     State(NodeState),
     /// What it receives from other groups.

@@ -49,7 +49,7 @@ impl Lab {
     }
 
     /// Each upstream with its standbys, and which of them are down or frozen: "p (primary) → s1, s2 (frozen)".
-    pub fn cluster_summary(&self) -> String {
+    pub(crate) fn cluster_summary(&self) -> String {
         let mut parts = Vec::new();
         for group in self.iter() {
             for node in &group.nodes {

@@ -18,7 +18,6 @@ pub struct SqlSessionStatus {
     /// The result of its last statement.
     pub result: Option<SqlResult>,
     /// Its state between statements.
-    #[serde(rename = "standing")]
     pub state: SessionState,
     /// Whether a step of the lesson has seen that it is closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

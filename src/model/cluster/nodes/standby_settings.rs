@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::log::events::LogEvent;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::{Group, Node, NodeName};
 
@@ -40,7 +41,7 @@ impl fmt::Display for Shortfall {
 
 impl Shortfall {
     /// Reads the log's DETAIL line of an error about "insufficient parameter settings"; None for any other line.
-    pub fn from_log(line: &str) -> Option<Self> {
+    pub(crate) fn from_log(line: &str) -> Option<Self> {
         let (setting, rest) = line.split_once(" = ")?;
         let (own, rest) = rest.split_once(" is a lower setting than on the primary server, where its value was ")?;
         let needed = rest.trim_end_matches('.').parse().ok()?;
@@ -99,16 +100,16 @@ impl PauseReason {
 impl Node {
     /// Whether the log of its current run names a setting that is too low.
     pub(crate) fn has_logged_shortfall_since_start(&self) -> bool {
-        let texts = self.logs.iter().rev().map(|entry| entry.line.text.as_str());
-        let mut of_this_run = texts.take_while(|text| !text.starts_with("starting PostgreSQL"));
-        of_this_run.any(|text| Shortfall::from_log(text).is_some())
+        let events = self.logs.iter().rev().filter_map(|entry| entry.line.event());
+        let mut of_this_run = events.take_while(|event| *event != LogEvent::Starting);
+        of_this_run.any(|event| matches!(event, LogEvent::SettingTooLow(_)))
     }
 }
 
 impl Group {
     /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while
     /// a setting was too low is PostgreSQL's, and one that was there before is the user's.
-    pub fn replay_pause_reason(&self, node: &Node) -> Option<PauseReason> {
+    pub(crate) fn replay_pause_reason(&self, node: &Node) -> Option<PauseReason> {
         if !node.sample.as_ref()?.replay_paused {
             return None;
         }

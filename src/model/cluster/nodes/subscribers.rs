@@ -1,11 +1,11 @@
 //! Subscriptions that the lab didn't plan, such as those that a user creates between any two servers. `primaries`
 //! follows the planned ones.
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::logged_errors::LoggedError;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lab, Model, ModelMut, Node, NodeName, Op, Stamp};
 
 /// A subscription counts as failing for this long after an error: by default PostgreSQL tries again after five seconds.
@@ -15,7 +15,7 @@ const RECOVERED_MS: u64 = 3_000;
 
 impl SampledSubscription {
     /// The publisher's name, or its address if that is unknown to the lab.
-    pub fn describe_publisher(&self) -> String {
+    pub(crate) fn describe_publisher(&self) -> String {
         let unknown = || format!("an unknown server ({})", self.publisher.address);
         self.publisher.node.as_ref().map_or_else(unknown, ToString::to_string)
     }
@@ -230,6 +230,6 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
     }
 
     for (tone, text) in entries {
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::Subscription, tone, text);
     }
 }

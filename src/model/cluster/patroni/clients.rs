@@ -1,9 +1,9 @@
 //! Routes the writers as a load balancer does: a new connection goes to the node whose Patroni answers `/primary` with
 //! 200, and an open one stays where it is as long as it works.
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::network::links::{DirectionFaults, LinkEnd};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Model, ModelMut};
 
 /// A client gives up a connection on which a write has waited this long, if another node passes the check.
@@ -46,6 +46,6 @@ pub(super) fn route_clients(model: &mut ModelMut) -> Vec<Effect> {
     model.writer.plan.target = Some(primary.clone());
     model.leave_waiting_behind(previous_target.as_ref());
     let text = format!("the clients connect to {primary}: its Patroni answers /primary with 200");
-    model.log(Actor::Lab, Tone::Plain, text);
+    model.log(EntryKind::WriterTarget, Tone::Plain, text);
     vec![Effect::Writer(model.writer.plan.clone())]
 }

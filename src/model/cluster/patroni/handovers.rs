@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{EtcdKeys, Lease};
 use crate::cluster::failover::detector::FailoverCause;
 use crate::cluster::failover::handover::{Handover, HandoverKind};
-use crate::vocabulary::journal::{Actor, Tone};
-use crate::vocabulary::text::format_micros;
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
+use crate::vocabulary::durations::format_micros;
 use crate::{ModelMut, Node, NodeName, Stamp};
 
 /// A key that disappears with at most so many seconds left has expired. Otherwise it was deleted.
@@ -82,7 +82,7 @@ fn on_lease_ended(model: &mut ModelMut, lease: &Lease) {
         ..Handover::default()
     });
     let text = format!("{old} {}: there is no leader", cause.description());
-    model.log(Actor::Patroni, Tone::Warn, text);
+    model.add_entry(JournalEntry::new(EntryKind::LeaderKey, Tone::Warn, text).by(Actor::Patroni));
 }
 
 fn on_key_taken(model: &mut ModelMut, holder: &NodeName) {
@@ -94,7 +94,14 @@ fn on_key_taken(model: &mut ModelMut, holder: &NodeName) {
         handover.new = Some(holder.clone());
         handover.elected = Some(now);
     }
-    model.log(Actor::Patroni, Tone::Plain, format!("{holder} holds the leader key"));
+    model.add_entry(
+        JournalEntry::new(
+            EntryKind::LeaderKey,
+            Tone::Plain,
+            format!("{holder} holds the leader key"),
+        )
+        .by(Actor::Patroni),
+    );
 }
 
 /// Records the pending handover once its new leader is the lab's primary, and later that the others follow it.
@@ -112,7 +119,7 @@ pub(super) fn record_handover(model: &mut ModelMut) {
         if stay_behind && let Some(target) = &model.writer.plan.target {
             let text =
                 format!("the clients stay on {target}: their sessions are open, and it acknowledges their writes");
-            model.log(Actor::Lab, Tone::Bad, text);
+            model.log(EntryKind::ClientsStayBehind, Tone::Bad, text);
         }
 
         let op = model.shared.next_op_id();
@@ -137,7 +144,7 @@ pub(super) fn record_handover(model: &mut ModelMut) {
 
 impl Handover {
     /// The phases of Patroni's handover up to the first write: "lease 19.6 s + election 0.1 s + …". None until then.
-    pub fn describe_phases(&self) -> Option<String> {
+    pub(crate) fn describe_phases(&self) -> Option<String> {
         let moments = [
             self.started_at,
             self.detected?,

@@ -3,7 +3,7 @@
 use super::Member;
 use super::log::WAITS_FOR_ETCD;
 use super::observations::is_live;
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::{ModelMut, NodeName};
 
 /// A member keeps at most so many messages.
@@ -90,7 +90,14 @@ pub(super) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: Vec<Strin
             && !is_repeated
             && !is_hidden
         {
-            model.log(Actor::Patroni, *tone, format!("{name}: \"{line}\""));
+            model.add_entry(
+                JournalEntry::new(
+                    EntryKind::PatroniLog(name.clone()),
+                    *tone,
+                    format!("{name}: \"{line}\""),
+                )
+                .by(Actor::Patroni),
+            );
         }
     }
 }

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{DynamicConfig, EtcdKeys, ExitReason, MemberStatus, Service, ServiceState, SynchronousMode};
 use super::{clients, handovers, messages};
 use crate::cluster::failover::promotion;
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{LabStage, Model, ModelMut, NodeName};
 
 /// What a node's watchdog has received, or has done.
@@ -82,7 +82,7 @@ fn adopt_leader(model: &mut ModelMut) -> Vec<Effect> {
     match model.writable_leader().filter(is_rival).cloned() {
         Some(leader) if model.seen_promotion.is_none() => {
             model.log(
-                Actor::Lab,
+                EntryKind::PrimaryChanged,
                 Tone::Warn,
                 format!("{leader} is the primary: it has the leader key"),
             );
@@ -103,7 +103,7 @@ fn on_failure(model: &mut ModelMut, name: &NodeName, error: Vec<String>) {
     }
     // A command that starts the node fails with the same words.
     if is_live(model.view()) && model.view().pending_start_of(name).is_none() {
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::PatroniFailed(name.clone()), Tone::Warn, text);
     }
 
     if let Some(member) = model.patroni.as_mut().and_then(|patroni| patroni.member_mut(name)) {
@@ -146,7 +146,7 @@ fn on_process_state(model: &mut ModelMut, service: &Service, state: ServiceState
         _ => return,
     };
     if is_live(model.view()) {
-        model.log(Actor::Lab, tone, text);
+        model.log(EntryKind::EtcdQuorum, tone, text);
     }
 }
 
@@ -162,7 +162,7 @@ fn on_keys(model: &mut ModelMut, keys: EtcdKeys) {
 
     handovers::follow_leader_key(model, &previous);
     for change in describe_changes(&previous.config, &config) {
-        model.log(Actor::Patroni, Tone::Plain, change);
+        model.add_entry(JournalEntry::new(EntryKind::PatroniConfig, Tone::Plain, change).by(Actor::Patroni));
     }
 }
 
@@ -215,6 +215,6 @@ fn on_watchdog(model: &mut ModelMut, name: &NodeName, event: WatchdogEvent) {
 
     if let WatchdogEvent::Fired { timeout_s } = event {
         let text = format!("the watchdog of {name} got no keepalive for {timeout_s} s, and kills the whole node");
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::WatchdogFired(name.clone()), Tone::Warn, text);
     }
 }

@@ -27,7 +27,7 @@ pub struct SchemaChange {
 
 impl SchemaChange {
     /// Whether all that the change touched is identical and replicated.
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.differences.is_empty() && self.unreplicated.is_empty() && self.leftovers.is_empty()
     }
 

@@ -185,7 +185,7 @@ impl DiffResult {
     }
 
     /// A row's key, with its table if several were compared.
-    pub fn row_label(&self, OtherRowDifference { table, key, .. }: &OtherRowDifference) -> String {
+    pub(crate) fn row_label(&self, OtherRowDifference { table, key, .. }: &OtherRowDifference) -> String {
         if self.differing_tables.is_empty() {
             key.clone()
         } else {

@@ -1,13 +1,13 @@
 //! The status of the subscriptions between groups, updated after each message that may have changed it.
 
 use crate::cluster::command::{Command, SubscriptionCommand};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::subscribers;
 use crate::cluster::nodes::topology::{GroupName, Subscription};
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::cluster::replication::status::HEARTBEAT_WARMUP_MS;
 use crate::cluster::work::ledger::{count, ids_difference};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::count_with_noun;
 use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
 
@@ -72,13 +72,13 @@ fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     if (is_stable || status.state == State::Failing)
         && let Some((tone, text)) = state_message(lab, status)
     {
-        lab.log(Actor::Lab, tone, text);
+        lab.shared.log(EntryKind::Subscription, tone, text);
     }
 
     if let Some(old) = last_status(lab, &status.from, &status.to)
         && let Some((tone, text)) = missing_writes_message(old, status)
     {
-        lab.log(Actor::Lab, tone, text);
+        lab.shared.log(EntryKind::Subscription, tone, text);
     }
 }
 

@@ -18,7 +18,6 @@ worded! {
         /// Not known yet, or no longer: the subscriber doesn't answer.
         #[default]
         Unseen = "unknown",
-        #[serde(rename = "Flows")]
 Streaming = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
         Connected = "connected",
@@ -27,7 +26,6 @@ Streaming = "streaming",
         /// Nothing new arrives.
         Silent = "silent",
         /// A change can't be applied: PostgreSQL keeps retrying, and holds all later ones back.
-        #[serde(rename = "Fails")]
 Failing = "fails",
         /// It has no worker.
         Idle = "no worker",
@@ -84,12 +82,10 @@ pub struct SubscriptionStatus {
     /// When both ends were last asked to be read, and how many acknowledged writes hadn't arrived then.
     pub missing: Option<(Stamp, u64)>,
     /// The last error in the subscriber's log, while the subscription fails.
-    #[serde(rename = "trouble")]
     pub last_error: Option<String>,
     /// Where the transaction ends that can't be applied, as the subscriber's log says.
     pub stuck_at: Option<Lsn>,
     /// The primaries of the publishing and of the subscribing group that the lab has repointed it to.
-    #[serde(rename = "led_to")]
     pub repointed_to: [Option<NodeName>; 2],
     /// The state that the journal last reported.
     pub reported: SubscriptionState,
@@ -115,7 +111,7 @@ impl SubscriptionStatus {
 
     /// Whether changes arrive, or did until a moment ago. On a busy machine a single late heartbeat makes a
     /// subscription silent.
-    pub fn is_delivering(&self, now: Stamp) -> bool {
+    pub(crate) fn is_delivering(&self, now: Stamp) -> bool {
         let is_briefly_late = self.state == SubscriptionState::Silent
             && !self.publisher_is_down
             && now.ms_since(self.since) < BRIEFLY_LATE_MS;
@@ -123,7 +119,7 @@ impl SubscriptionStatus {
     }
 
     /// Whether it uses the link between these two nodes.
-    pub fn uses_link_between(&self, a: &NodeName, b: &NodeName) -> bool {
+    pub(crate) fn uses_link_between(&self, a: &NodeName, b: &NodeName) -> bool {
         (&self.publisher, &self.subscriber) == (a, b) || (&self.publisher, &self.subscriber) == (b, a)
     }
 }

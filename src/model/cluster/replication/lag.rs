@@ -14,7 +14,7 @@ impl StandbyStatus {
     }
 
     /// Bytes of WAL that it hasn't received; None if unknown.
-    pub fn unreceived_bytes(&self) -> Option<u64> {
+    pub(crate) fn unreceived_bytes(&self) -> Option<u64> {
         Some(self.wal?.bytes_ahead_of(self.received()?))
     }
 }
@@ -101,7 +101,7 @@ impl Model<'_> {
 
     /// Whether a standby has replayed nothing that the history of `source` lacks, as far as the lab knows.
     pub fn can_follow(self, node: &Node, source: &Node) -> bool {
-        if node.reported.forked || self.has_diverged_from(node, source) {
+        if self.has_diverged_from(node, Some(source)) {
             return false;
         }
 
@@ -125,7 +125,7 @@ impl Model<'_> {
             let node = self
                 .group
                 .node(&status.name)
-                .filter(|n| !n.reported.forked && !self.has_diverged_from_primary(n));
+                .filter(|n| !self.has_diverged_from(n, self.primary_node()));
             node?.sample.as_ref()
         };
         let mut standbys = self.replication_status();

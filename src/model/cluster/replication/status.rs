@@ -90,7 +90,7 @@ impl Model<'_> {
         let sender = upstream.map_or(SenderMatch::None, |u| self.sender_of(u, node));
         let row = sender.row();
         let link = match (upstream, node.receiver()) {
-            (Some(up), Some(receiver)) if sender == SenderMatch::Ambiguous && !node.reported.forked => {
+            (Some(up), Some(receiver)) if sender == SenderMatch::Ambiguous && !self.has_diverged(node) => {
                 self.link_status_from_receiver(node, up, receiver)
             }
             _ => self.upstream_link_status(node, upstream, row),
@@ -100,7 +100,7 @@ impl Model<'_> {
         let identifier = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier);
         let is_other_cluster = |up: &Node| node.source().is_some() && identifier(node) != identifier(up);
         let one_history =
-            |up: &Node| !node.reported.forked && !is_other_cluster(up) && self.are_lsns_comparable(node, up);
+            |up: &Node| !self.has_diverged(node) && !is_other_cluster(up) && self.are_lsns_comparable(node, up);
         let compared = upstream.filter(|up| one_history(up) && positions_are_comparable(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
         let is_listed = matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. });
@@ -171,7 +171,7 @@ impl Model<'_> {
 
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
-            _ if node.reported.forked && node.is_running() => LinkStatus::Forked,
+            _ if self.has_diverged(node) && node.is_running() => LinkStatus::Forked,
             Some(_) if !upstream.is_responding() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
             Some(row) if !upstream.is_responding() => last_known(row, self.shared.now.ms_since(sampled_at)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
@@ -251,7 +251,7 @@ impl Model<'_> {
     }
 
     /// Whether replab was stalled a moment ago: what broke meanwhile has had no time to recover.
-    pub fn replab_recently_stalled(self) -> bool {
+    pub(crate) fn replab_recently_stalled(self) -> bool {
         self.shared
             .stall_ended_at
             .is_some_and(|stalled_at| self.shared.now.ms_since(stalled_at) < STALL_GRACE_MS)

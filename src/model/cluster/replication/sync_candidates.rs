@@ -12,7 +12,7 @@ use crate::{Group, Model, Node, NodeName};
 impl Group {
     /// The rule as it works on the server that the clients write to. That server's own name matches nothing, unless
     /// another connection has it.
-    pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
+    pub(crate) fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.write_target_node() else {
             return rule.clone();
         };

@@ -66,7 +66,7 @@ impl SyncRule {
     /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many
     /// standbys are needed stays.
     #[must_use]
-    pub fn effective_on(&self, server: &str) -> Self {
+    pub(crate) fn effective_on(&self, server: &str) -> Self {
         let others = |names: &[String]| {
             names
                 .iter()

@@ -29,7 +29,7 @@ impl Model<'_> {
     pub fn takeover(self) -> Option<Takeover> {
         let primary = self.primary_node()?;
         let end = primary.sample.as_ref()?.wal;
-        let is_candidate = |n: &&Node| n.is_standby() && !self.has_diverged_from_primary(n);
+        let is_candidate = |n: &&Node| n.is_standby() && !self.has_other_history_than_primary(n);
         let candidates = || self.nodes.iter().filter(is_candidate);
         let answer = |node: &Node| {
             if !node.is_responding() {

@@ -3,10 +3,10 @@
 //! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that the
 //! clients write to ([`Group::write_target_name`]). That is the primary, unless `target` keeps the clients elsewhere.
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::network::links::LinkEnd;
 use crate::cluster::nodes::sample::WaitingCommit;
 use crate::cluster::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Group, Model, ModelMut, Node, NodeName};
 
@@ -37,7 +37,7 @@ impl RequiredStandbys {
     }
 
     /// Whether this standby's confirmation is needed, or may be.
-    pub fn includes_standby(&self, standby: &str) -> bool {
+    pub(crate) fn includes_standby(&self, standby: &str) -> bool {
         let any = self.any.iter().flat_map(|(_, names)| names);
         self.each.iter().chain(any).any(|n| n.eq_ignore_ascii_case(standby))
     }
@@ -258,7 +258,7 @@ impl ModelMut<'_> {
             let them = singular_or_plural(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");
-            self.log(Actor::Lab, Tone::Warn, text);
+            self.log(EntryKind::CommitsLeftBehind, Tone::Warn, text);
         }
     }
 }

@@ -29,14 +29,14 @@ impl<'a> SenderMatch<'a> {
     }
 
     /// Whether this row of the upstream's sample is surely the node's own.
-    pub fn is_certainly_row(self, row: &SenderRow) -> bool {
+    pub(crate) fn is_certainly_row(self, row: &SenderRow) -> bool {
         self.row().is_some_and(|own| std::ptr::eq(own, row))
     }
 }
 
 impl<'a> Model<'a> {
     /// The WAL sender that `upstream` has for `node`.
-    pub fn sender_of(self, upstream: &'a Node, node: &Node) -> SenderMatch<'a> {
+    pub(crate) fn sender_of(self, upstream: &'a Node, node: &Node) -> SenderMatch<'a> {
         let Some(sample) = upstream.sample.as_ref() else {
             return SenderMatch::None;
         };
@@ -106,7 +106,7 @@ impl<'a> Model<'a> {
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
-    pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
+    pub(crate) fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else {
             return Vec::new();
         };
@@ -137,7 +137,7 @@ impl<'a> Model<'a> {
 
     /// A sentence or two for each name among the foreign senders that count on the server that the clients write to;
     /// none while that server doesn't answer.
-    pub fn describe_foreign_senders(self) -> Vec<String> {
+    pub(crate) fn describe_foreign_senders(self) -> Vec<String> {
         let Some(server) = self.write_target_node().filter(|n| n.is_responding()) else {
             return Vec::new();
         };

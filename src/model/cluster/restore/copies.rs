@@ -2,12 +2,12 @@
 
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::{Command, RestoreCommand};
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::restore::{CopyReading, Restore, RestoredWrites, messages};
 use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Group, Lsn, ModelMut, NodeName, Stamp};
 
 /// Makes a node a restored copy. It should have the writes that are acknowledged by now, up to its target.
@@ -119,7 +119,7 @@ fn record_restore_by_hand(model: &mut ModelMut, name: &NodeName) {
         restore.backup = backup;
     }
 
-    model.log(Actor::Lab, tone, text);
+    model.log(EntryKind::RestoredByHand(name.clone()), tone, text);
 }
 
 /// Records what the node's last sample shows. Returns whether its writes are to be counted now, because recovery has
@@ -156,7 +156,7 @@ pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
     let needs_count = !was_counted || restore.writes.is_none();
     if was_paused {
         model.log(
-            Actor::Lab,
+            EntryKind::RoleChanged(name.clone()),
             Tone::Plain,
             messages::describe_promotion(name, sample.timeline),
         );

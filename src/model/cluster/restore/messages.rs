@@ -3,11 +3,13 @@
 use crate::cluster::archive::archiver::ArchiverState;
 use crate::cluster::archive::restorable::describe_missing_history;
 use crate::cluster::archive::segment::Segment;
+use crate::cluster::journal::Tone;
+use crate::cluster::log::events::LogEvent;
 use crate::cluster::log::logged_errors::Activity;
-use crate::cluster::restore::target::{RestoreRequest, Target, TargetTimeline, format_lab_time};
+use crate::cluster::restore::target::{RestoreRequest, Target, TargetTimeline};
 use crate::cluster::restore::{BackupName, CommitRecord, CopyReading, Restore};
 use crate::cluster::work::ledger;
-use crate::vocabulary::journal::Tone;
+use crate::vocabulary::durations::format_lab_time;
 use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_plural};
 use crate::{Lsn, Model, Node, NodeName};
 
@@ -233,34 +235,32 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 /// Why the server of a restore ended, by its log; None if that doesn't say.
 pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
     let node = model.node(&request.node)?;
-    let logs = &node.logs;
-    let fatal = node.errors.last(Activity::Running)?.message();
-    let why = if fatal.starts_with("recovery ended before configured recovery target") {
-        let redo_end = logs
-            .iter()
-            .rev()
-            .find_map(|entry| entry.line.text.strip_prefix("redo done at "));
-        let lsn = redo_end.and_then(|rest| rest.split(' ').next()?.parse::<Lsn>().ok());
-        let segments = logs
-            .iter()
-            .filter_map(|entry| entry.line.text.strip_prefix("restored log file \""));
-        let segments = segments.filter(|rest| !rest.contains(".history"));
-        let timeline = segments
-            .filter_map(|rest| u32::from_str_radix(rest.get(..8)?, 16).ok())
-            .max();
+    let error = node.errors.last(Activity::Running)?;
+    let fatal = error.message();
+    let is = |name: &str| error.known().is_some_and(|known| known.name == name);
+    let why = if is("target-not-reached") {
+        let mut timeline = None;
+        let mut lsn = None;
+        for event in node.logs.iter().filter_map(|entry| entry.line.event()) {
+            if let LogEvent::Restored(segment) = event {
+                timeline = timeline.max(Some(segment.timeline));
+            } else if let LogEvent::RedoDone(end) = event {
+                lsn = Some(end);
+            }
+        }
         describe_unreached_target(model, request, timeline, lsn)
-    } else if fatal.starts_with("requested recovery stop point is before consistent") {
+    } else if is("target-before-backup") {
         "the backup is newer than the target, and recovery only goes forward; choose a later target or an older backup"
             .to_owned()
-    } else if fatal.starts_with("requested timeline") && request.timeline == TargetTimeline::Latest {
+    } else if is("timeline-not-a-child") && request.timeline == TargetTimeline::Latest {
         "the archive's highest timeline forked off before this backup; `timeline current` stays on the backup's"
             .to_owned()
-    } else if fatal.starts_with("requested timeline") {
+    } else if is("timeline-not-a-child") {
         format!(
             "timeline {} forked off before this backup; choose another timeline or an older backup",
             request.timeline
         )
-    } else if fatal.starts_with("recovery target timeline") {
+    } else if is("target-timeline-missing") {
         format!("the archive has no history file of timeline {}", request.timeline)
     } else if fatal.starts_with("archive file") && fatal.contains("has wrong size") {
         "a file in the archive is damaged; replace it from a server's pg_wal, or choose a target before it".to_owned()

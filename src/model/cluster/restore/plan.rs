@@ -1,8 +1,9 @@
 //! Turns a request into what `drive` needs: the backup, and the target in PostgreSQL's terms.
 
 use crate::cluster::nodes::standby_settings::AT_LEAST;
-use crate::cluster::restore::target::{PointName, RestoreRequest, Target, format_lab_time, format_timestamp};
+use crate::cluster::restore::target::{PointName, RestoreRequest, Target, format_timestamp};
 use crate::cluster::restore::{Backup, BackupName};
+use crate::vocabulary::durations::format_lab_time;
 use crate::vocabulary::text::joined;
 use crate::{Lsn, Model, NodeName, Stamp};
 
@@ -63,7 +64,7 @@ impl Target {
 
 impl Model<'_> {
     /// The plan for a request that is made now. The error says why it can't succeed.
-    pub fn plan_restore(self, request: &RestoreRequest) -> Result<RestorePlan, String> {
+    pub(crate) fn plan_restore(self, request: &RestoreRequest) -> Result<RestorePlan, String> {
         let log = &self.recovery;
         let now = self.shared.now;
         let at = self.time_of_target(&request.target, now);

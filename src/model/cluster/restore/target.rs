@@ -9,6 +9,7 @@ use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::restore::BackupName;
+use crate::vocabulary::durations::parse_micros;
 use crate::vocabulary::text::quote_input;
 use crate::vocabulary::units::{self, TIMES};
 use crate::{Lsn, NodeName, Stamp};
@@ -186,16 +187,13 @@ fn parse_target(words: &[&str]) -> Result<Target, String> {
             )),
         },
         ["point", name] => name.parse().map(Target::Point),
-        [span @ .., "ago"] => {
-            let duration = span.concat().parse::<jiff::SignedDuration>().ok();
-            match duration.map(|duration| duration.as_micros()) {
-                Some(us @ 1..0x1_0000_0000_0000) => Ok(Target::Ago(us as u64)),
-                _ => Err(format!(
-                    "{} is not a past time in s, min or h, such as `30s ago`",
-                    quote_input(&words.join(" "))
-                )),
-            }
-        }
+        [span @ .., "ago"] => match parse_micros(&span.concat()) {
+            Some(us @ 1..0x1_0000_0000_0000) => Ok(Target::Ago(us)),
+            _ => Err(format!(
+                "{} is not a past time in s, min or h, such as `30s ago`",
+                quote_input(&words.join(" "))
+            )),
+        },
         _ => parse_moment(words.join(" ").trim_matches(['\'', '"'])),
     }
 }
@@ -263,11 +261,6 @@ pub fn format_timestamp(us: i64) -> String {
         .unwrap_or(Timestamp::UNIX_EPOCH)
         .strftime("%Y-%m-%d %H:%M:%S%.f+00")
         .to_string()
-}
-
-/// A time of the journal with its tenths of a second: `00:41.5`.
-pub fn format_lab_time(at: Stamp) -> String {
-    format!("{}.{}", at.format_elapsed(), at.0 / 100_000 % 10)
 }
 
 impl fmt::Display for Target {

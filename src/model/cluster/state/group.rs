@@ -29,7 +29,6 @@ pub struct Group {
     /// Its index among the groups.
     pub number: usize,
     /// Its name; None if the lab has one group.
-    #[serde(rename = "called")]
     pub group_name: Option<GroupName>,
     /// The nodes, in the order they are shown.
     pub nodes: Vec<Node>,
@@ -49,12 +48,10 @@ pub struct Group {
     /// Whether the heartbeat is on.
     pub heartbeat: bool,
     /// Since when the heartbeat has run on the present primary without a break.
-    #[serde(rename = "heart_since")]
     pub heartbeat_since: Stamp,
     /// The tried and acknowledged writes.
     pub ledger: Ledger,
     /// The rule at the last sample of the primary, for the durability guarantee; None while it may be changing.
-    #[serde(rename = "rule_seen")]
     pub sampled_rule: Option<String>,
     /// Whether the rule now in force covers what earlier rules guaranteed.
     pub rule_coverage: durability_guarantee::RuleCoverage,
@@ -118,19 +115,19 @@ impl Group {
     }
 
     /// `synchronous_standby_names` of the primary, by its last sample.
-    pub fn sync_rule_text(&self) -> Option<&str> {
+    pub(crate) fn sync_rule_text(&self) -> Option<&str> {
         let sample = self.primary_node()?.sample.as_ref()?;
         Some(&sample.settings.synchronous_standby_names)
     }
 
     /// The rule in force on the primary; None if it is unknown or the lab can't read it.
-    pub fn primary_sync_rule(&self) -> Option<SyncRule> {
+    pub(crate) fn primary_sync_rule(&self) -> Option<SyncRule> {
         SyncRule::from_setting(self.sync_rule_text()?)
     }
 
     /// [`Self::primary_sync_rule`], with each `application_name` replaced by the names of the standbys that connect
     /// with it. The primary's own name is left out, unless a standby connects with it.
-    pub fn sync_rule_without_primary(&self) -> Option<SyncRule> {
+    pub(crate) fn sync_rule_without_primary(&self) -> Option<SyncRule> {
         let primary = self.primary.as_ref()?;
         let nodes_named = |name: &String| self.standbys_listed_as(name);
 
@@ -200,7 +197,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether one of these links exists, or would if its ends ran.
-    pub fn has_link(self, which: &links::LinkSelector) -> bool {
+    pub(crate) fn has_link(self, which: &links::LinkSelector) -> bool {
         which
             .directed_pairs(self.linked_nodes().into_iter())
             .iter()

@@ -4,6 +4,7 @@ use crate::cluster::command::CommandOrigin;
 use crate::cluster::command::action::Action;
 use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::Timeline;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, LabConfig, OpOutput};
 use crate::cluster::network::links::Links;
 use crate::cluster::network::regions::Regions;
@@ -15,7 +16,6 @@ use crate::cluster::restore::RecoveryLog;
 use crate::cluster::work::client_log::ClientLog;
 use crate::cluster::work::durability_guarantee::RuleCoverage;
 use crate::cluster::work::ledger::Ledger;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
@@ -137,17 +137,17 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
     if model.number == 0 {
         if let Some(why) = &platform.no_freezer {
             let text = format!("nodes can't be frozen here: {why}");
-            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+            model.shared.log(EntryKind::Platform, Tone::Warn, text);
         }
 
         if let Some(why) = &platform.direct_links {
             let text = format!("links between nodes are direct and can't be faulted: {why}");
-            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+            model.shared.log(EntryKind::Platform, Tone::Warn, text);
         }
 
         if let Some(why) = &platform.sidecar_reason {
             model.log(
-                Actor::Lab,
+                EntryKind::Platform,
                 Tone::Plain,
                 format!("a sidecar container relays the links between the nodes, because {why}"),
             );

@@ -1,68 +1,51 @@
 //! Writes entries into the journal.
 
 use crate::cluster::command::{Command, CommandScope};
-use crate::vocabulary::journal::{Actor, JournalEntry, Tone};
-use crate::{ExactStep, Lab, ModelMut, Shared};
-
-impl ModelMut<'_> {
-    /// Writes a message about this group into the journal.
-    pub(crate) fn log(&mut self, actor: Actor, tone: Tone, text: impl Into<String>) {
-        self.log_with_steps(actor, tone, text, Vec::new());
-    }
-
-    /// Writes a message about this group into the journal, with the exact steps behind it.
-    pub(crate) fn log_with_steps(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
-        let text = text.into();
-        // SQL results start with the node's name, which can also be the group's: don't repeat it.
-        let is_named = |name: &str| {
-            ["answers", "refused"]
-                .iter()
-                .any(|verb| text.starts_with(&format!("{name} {verb}: ")))
-        };
-
-        let text = match &self.group_name {
-            Some(name) if !is_named(&name.to_string()) => format!("{name}: {text}"),
-            _ => text,
-        };
-        self.shared.announce(actor, tone, text, steps);
-    }
-
-    /// Writes a message about a command into the journal. It leaves out the group's name where the command concerns
-    /// several groups.
-    pub(crate) fn log_command(
-        &mut self,
-        command: &Command,
-        actor: Actor,
-        tone: Tone,
-        text: String,
-        steps: Vec<ExactStep>,
-    ) {
-        let facts = command.facts();
-        if facts.scope == CommandScope::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
-            self.shared.announce(actor, tone, text, steps);
-        } else {
-            self.log_with_steps(actor, tone, text, steps);
-        }
-    }
-}
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
+use crate::{ModelMut, Shared};
 
 impl Shared {
-    /// Writes a message about the whole lab into the journal.
-    pub(crate) fn announce(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
-        let at = self.now;
-        self.journal.add(JournalEntry {
-            at,
-            actor,
-            tone,
-            text: text.into(),
-            steps,
-        });
+    /// Writes a message of the lab that is about no particular group.
+    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<String>) {
+        self.add_entry(JournalEntry::new(kind, tone, text));
+    }
+
+    /// Writes an entry that is about no particular group.
+    pub(crate) fn add_entry(&mut self, entry: JournalEntry) {
+        self.journal.add(JournalEntry { at: self.now, ..entry });
     }
 }
 
-impl Lab {
-    /// Writes a message about no particular group into the journal.
-    pub(crate) fn log(&mut self, who: Actor, tone: Tone, text: impl Into<String>) {
-        self.shared.announce(who, tone, text, Vec::new());
+impl ModelMut<'_> {
+    /// Writes a message of the lab about this group.
+    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<String>) {
+        self.add_entry(JournalEntry::new(kind, tone, text));
+    }
+
+    /// Writes an entry about this group, after the group's name.
+    pub(crate) fn add_entry(&mut self, mut entry: JournalEntry) {
+        // The result of SQL starts with the node's name, which can also be the group's.
+        let answering_node = if let EntryKind::CommandDone(command) = &entry.kind {
+            command.sql().map(|sql| sql.node.as_str())
+        } else {
+            None
+        };
+
+        if let Some(name) = &self.group_name
+            && answering_node != Some(name.as_str())
+        {
+            entry.text = format!("{name}: {}", entry.text);
+        }
+        self.shared.add_entry(entry);
+    }
+
+    /// Writes an entry about a command. It leaves out the group's name where the command concerns several groups.
+    pub(crate) fn add_command_entry(&mut self, entry: JournalEntry) {
+        let facts = entry.kind.commands().first().map(Command::facts).unwrap_or_default();
+        if facts.scope == CommandScope::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
+            self.shared.add_entry(entry);
+        } else {
+            self.add_entry(entry);
+        }
     }
 }

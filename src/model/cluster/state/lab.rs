@@ -20,7 +20,7 @@ pub fn client_id_range_of(group: usize) -> RangeInclusive<u32> {
 
 impl Group {
     /// The numbers of this group's clients; in a lab of one group, all numbers.
-    pub fn client_id_range(&self) -> RangeInclusive<u32> {
+    pub(crate) fn client_id_range(&self) -> RangeInclusive<u32> {
         if self.group_name.is_some() {
             client_id_range_of(self.number)
         } else {

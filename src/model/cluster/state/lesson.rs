@@ -7,7 +7,7 @@ use crate::lessons::script::Script;
 
 impl Shared {
     /// The rights of SQL from this origin.
-    pub fn sql_rights(&self, origin: CommandOrigin) -> SqlRights {
+    pub(crate) fn sql_rights(&self, origin: CommandOrigin) -> SqlRights {
         if origin == CommandOrigin::Script {
             SqlRights::Lesson
         } else if self.lesson().is_some_and(|lesson| lesson.limits_learner_sql) {

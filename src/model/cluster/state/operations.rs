@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
 use crate::cluster::failover::handover::Handover;
 use crate::cluster::work::ledger::Ledger;
+use crate::vocabulary::error_report::ErrorKind;
 use crate::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
 
 /// An operation that has not ended.
@@ -24,7 +25,6 @@ pub struct Op {
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
     /// Whether it is deferred: it waits for a sample newer than the last action.
-    #[serde(rename = "put_off")]
     pub deferred: bool,
     /// The number of its group.
     pub group: usize,
@@ -33,7 +33,6 @@ pub struct Op {
     /// The journal entry that reports its start.
     pub entry: Option<usize>,
     /// Whether a lesson is retrying its statement, because the last answer was not the expected one.
-    #[serde(rename = "again")]
     pub is_retry: bool,
 }
 
@@ -104,7 +103,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether `compare rules` is in progress: it cuts standbys off for moments, and samples show that.
-    pub fn is_comparing_rules(self) -> bool {
+    pub(crate) fn is_comparing_rules(self) -> bool {
         self.active_commands().any(|command| command.facts().cuts_links)
     }
 
@@ -126,7 +125,7 @@ impl<'a> Model<'a> {
         let has_just_started =
             node.sampled_at < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
         // A server that was frozen gives no answer, whereas one that is starting refuses connections or closes them.
-        (has_just_started && !why.contains("no answer")) || self.pending_start_of(&node.name).is_some()
+        (has_just_started && why.kind != ErrorKind::Timeout) || self.pending_start_of(&node.name).is_some()
     }
 
     /// Whether a command in progress may take the primary down, or bring up another one.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::CommandOrigin;
+use crate::cluster::journal::Journal;
 use crate::cluster::messages::Platform;
 use crate::cluster::network::links::{Links, Traffic};
 use crate::cluster::network::regions::Regions;
@@ -19,7 +20,6 @@ use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
 use crate::lessons::script::Script;
-use crate::vocabulary::journal::Journal;
 use crate::{Fault, NodeName, Op, OpId, Stamp};
 
 /// Whether the lab starts, runs, or has failed.
@@ -77,10 +77,8 @@ pub struct Shared {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problem_badges: Vec<(usize, String)>,
     /// Where nodes and clients are. Faults come on top of the distances.
-    #[serde(rename = "places")]
     pub regions: Regions,
     /// The primary of each named group.
-    #[serde(rename = "heads")]
     pub primaries: BTreeMap<GroupName, NodeName>,
     /// Which group subscribes to which now; `topology` has the initial set.
     pub subscriptions: Vec<Subscription>,
@@ -93,10 +91,8 @@ pub struct Shared {
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When `copies` was last compared.
     pub compared_at: Stamp,
-    #[serde(rename = "settling")]
     pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
-    #[serde(rename = "measured")]
     pub comparisons: Vec<ComparisonTable>,
     /// The last two traced commits, the latest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -109,18 +105,14 @@ pub struct Shared {
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
-    #[serde(rename = "has_programs")]
     pub has_external_clients: bool,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
-    #[serde(rename = "stood_still")]
     pub stall_ended_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that the user ran: a lesson may run its own right after it.
-    #[serde(rename = "own_sql")]
     pub user_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
-    #[serde(rename = "answers")]
     pub sql_results: BTreeMap<OpId, SqlResult>,
     /// The query of `watch`, and its results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,7 +120,6 @@ pub struct Shared {
     /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// How the last operations ended, for a lesson that waits for them: None means success.
-    #[serde(rename = "ended")]
     pub finished_ops: BTreeMap<OpId, Option<String>>,
     /// Operations in progress.
     pub ops: BTreeMap<OpId, Op>,
@@ -138,7 +129,6 @@ pub struct Shared {
     /// The lesson, if one plays.
     pub script: Option<Script>,
     /// A lesson that was left and can be resumed.
-    #[serde(rename = "set_aside")]
     pub suspended_script: Option<Script>,
 }
 

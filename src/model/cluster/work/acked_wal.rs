@@ -32,7 +32,6 @@ pub struct AckedWal {
     /// The primary's position at its last sample.
     end: Option<Lsn>,
     /// Writes acknowledged since then.
-    #[serde(rename = "unplaced")]
     writes_since_sample: u64,
 }
 
@@ -43,12 +42,12 @@ impl AckedWal {
     }
 
     /// Forgets the writes since the last sample: another server acknowledged them.
-    pub fn discard_writes_since_sample(&mut self) {
+    pub(crate) fn discard_writes_since_sample(&mut self) {
         self.writes_since_sample = 0;
     }
 
     /// Forgets which writes are guaranteed, because the rule has changed: the new rule says nothing of earlier writes.
-    pub fn end_guarantees(&mut self) {
+    pub(crate) fn end_guarantees(&mut self) {
         for span in &mut self.spans {
             span.guaranteed = 0;
         }
@@ -56,7 +55,7 @@ impl AckedWal {
 
     /// Records a sample of the primary, whose WAL ends at `end`. `guaranteed` is how many of the writes since the last
     /// sample were guaranteed. Every standby has the WAL up to `replicated`.
-    pub fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
+    pub(crate) fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
         let start = self.end.replace(end).unwrap_or(end);
         let acked = std::mem::take(&mut self.writes_since_sample);
         self.start.get_or_insert(end);
@@ -90,7 +89,7 @@ impl AckedWal {
 
     /// About how many acknowledged writes a standby lacks that has the WAL up to `position`. If it surely has the
     /// guaranteed writes (`has_guaranteed`), those aren't counted.
-    pub fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
+    pub(crate) fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
         let missing = |span: &WalSpan| {
             let writes = span.acked - if has_guaranteed { span.guaranteed } else { 0 };
             let share = span.end.bytes_ahead_of(position) as f64 / span.end.bytes_ahead_of(span.start).max(1) as f64;

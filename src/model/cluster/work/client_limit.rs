@@ -1,7 +1,7 @@
 //! The lab's clients leave connections free for the lab's own sessions: a server without a free one can't be observed.
 
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, WriterPlan};
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::vocabulary::text::count_with_noun;
 use crate::{Lab, LabStage, Model};
 
@@ -48,7 +48,7 @@ if over_limit > 0 {
             let text = format!(
                 "{over_limit} of the {clients} can't connect: max_connections allows {available} in addition to the lab's own sessions"
             );
-            model.log(Actor::Lab, Tone::Warn, text);
+            model.log(EntryKind::ClientLimit, Tone::Warn, text);
         }
 
         vec![Effect::Writer(model.writer.plan.clone())]

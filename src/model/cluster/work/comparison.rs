@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::NodeName;
+use crate::vocabulary::durations::format_micros;
 use crate::vocabulary::terms::worded;
-use crate::vocabulary::text::{format_bytes, format_micros};
+use crate::vocabulary::text::format_bytes;
 use crate::vocabulary::units::Dimension;
 
 worded! {

@@ -12,7 +12,6 @@ use crate::Lsn;
 enum CoverageState {
     /// The active rule covers all guaranteed writes.
     #[default]
-    #[serde(rename = "Firm")]
     Covered,
     /// The rule has changed since the last sample of the primary.
     Changed,
@@ -32,7 +31,7 @@ impl RuleCoverage {
     /// Records a sample of the primary, with its rule and the end of its WAL. `guaranteed` says whether writes were
     /// guaranteed under this same rule since the last sample: a standby that confirmed those has all earlier ones.
     /// `all_nodes_flushed` says whether every standby has flushed the WAL up to a position.
-    pub fn record_sample(
+    pub(crate) fn record_sample(
         &mut self,
         rule: &str,
         wal_end: Lsn,
@@ -56,7 +55,7 @@ impl RuleCoverage {
     }
 
     /// Records that another node has become the primary. Returns whether its election covered all earlier guarantees.
-    pub fn take_election_coverage(&mut self) -> bool {
+    pub(crate) fn take_election_coverage(&mut self) -> bool {
         std::mem::replace(&mut self.state, CoverageState::Changed) == CoverageState::Covered
     }
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::vocabulary::journal::Tone;
+use crate::cluster::journal::Tone;
 use crate::vocabulary::terms::worded;
 use crate::vocabulary::text::quote_input;
 

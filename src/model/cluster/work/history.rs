@@ -89,7 +89,6 @@ pub struct ChartHistory {
     whole: Vec<ChartPoint>,
     halvings: u32,
     /// The next point of the whole run, and how many it stands for so far.
-    #[serde(rename = "under_way")]
     pending: Option<(ChartPoint, u32)>,
 }
 

@@ -139,7 +139,6 @@ pub struct Ledger {
     /// Without an answer.
     pub unknown: WriteIds,
     /// Acknowledged writes that a synchronous rule guarantees.
-    #[serde(rename = "promised")]
     pub guaranteed: WriteIds,
     /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
     fresh: WriteIds,
@@ -147,10 +146,8 @@ pub struct Ledger {
     /// known.
     open: WriteIds,
     /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
-    #[serde(rename = "ended")]
     pub voided: BTreeMap<String, WriteIds>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
-    #[serde(rename = "ruled")]
     pub had_sync_rule: bool,
     /// Whether a write was ever acknowledged with `synchronous_commit = off`, so that a crash alone may lose it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -191,13 +188,13 @@ impl Ledger {
     }
 
     /// How many writes were acknowledged without a warning since the last sample of the primary, and may be guaranteed.
-    pub fn undecided_count(&self) -> u64 {
+    pub(crate) fn undecided_count(&self) -> u64 {
         count(&self.fresh)
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns
     /// whether any is.
-    pub fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
+    pub(crate) fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
         if is_guaranteed {
             add_all(&mut self.guaranteed, &fresh);
@@ -207,14 +204,14 @@ impl Ledger {
 
     /// Records that another node has become the primary. It will never be known whether the writes were guaranteed that
     /// were acknowledged since the old primary's last sample.
-    pub fn record_primary_change(&mut self) {
+    pub(crate) fn record_primary_change(&mut self) {
         self.acked_wal = AckedWal::default();
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
     /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). The writes that were
     /// acknowledged since the primary's last sample are included only if `record_primary_change` was called first.
-    pub fn void_guarantees(&mut self, why: &str) {
+    pub(crate) fn void_guarantees(&mut self, why: &str) {
         let guaranteed = std::mem::take(&mut self.guaranteed);
         let perhaps_guaranteed = std::mem::take(&mut self.open);
         let voided = ids_union(&guaranteed, &perhaps_guaranteed);
@@ -224,7 +221,7 @@ impl Ledger {
     }
 
     /// Acknowledged writes of which it isn't known whether they were guaranteed.
-    pub fn ids_with_unknown_guarantee(&self) -> WriteIds {
+    pub(crate) fn ids_with_unknown_guarantee(&self) -> WriteIds {
         ids_union(&self.open, &self.fresh)
     }
 

@@ -14,7 +14,6 @@ pub struct MissingWal {
     /// How much, as far as the lab knows.
     pub bytes: u64,
     /// Whether its end was read; if not, there may be more.
-    #[serde(rename = "is_all")]
     pub is_exact: bool,
 }
 

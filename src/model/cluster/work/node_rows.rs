@@ -50,7 +50,11 @@ pub struct ClusterReading {
 impl ClusterReading {
     /// Removes the rows of clients outside `own_clients`, which came from other groups, and returns those that `node`
     /// had.
-    pub fn take_other_groups_rows(&mut self, own_clients: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
+    pub(crate) fn take_other_groups_rows(
+        &mut self,
+        own_clients: &RangeInclusive<u32>,
+        node: Option<&NodeName>,
+    ) -> WriteIds {
         let mut foreign = WriteIds::new();
         for (name, reading) in &mut self.nodes {
             let NodeReading::Rows { present, .. } = reading else {

@@ -102,7 +102,6 @@ pub struct ReaderPlan {
     pub route: ReadRoute,
     /// Where the clients are; None: where the writers are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "place")]
     pub region: Option<RegionName>,
 }
 
@@ -161,7 +160,6 @@ impl FromStr for ReaderPlan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadTargets {
     /// Number of the plan. Metrics carry it, so that none counts for another plan.
-    #[serde(rename = "asked")]
     pub generation: u64,
     pub clients: u32,
     /// Reads a second of all clients together; None: as fast as they are answered.
@@ -174,7 +172,6 @@ pub struct ReadTargets {
     pub written_at: Option<NodeName>,
     /// Where the clients are, if not with the writers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "place")]
     pub region: Option<RegionName>,
 }
 
@@ -294,6 +291,9 @@ pub struct ReadPulse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "trouble")]
     pub last_error: Option<String>,
+    /// The node of `last_error`. Recordings of the released versions lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_node: Option<NodeName>,
 }
 
 /// The readers as the model sees them.
@@ -302,10 +302,8 @@ pub struct Readers {
     /// What they were asked to do; None if there are no readers.
     pub plan: Option<ReaderPlan>,
     /// Number of the plan.
-    #[serde(rename = "asked")]
     pub generation: u64,
     /// The last targets that were sent to them.
-    #[serde(rename = "orders")]
     pub targets: ReadTargets,
     /// What reads have lacked under this plan, by server.
     pub nodes: BTreeMap<NodeName, ReadStats>,
@@ -334,6 +332,7 @@ impl Readers {
         if pulse.nodes.is_empty() {
             // No client could read since the last report, so the last error still applies.
             pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
+            pulse.failed_node = pulse.failed_node.or(self.pulse.failed_node.take());
         }
 
         let mut all = ReadStats::default();
@@ -355,7 +354,7 @@ impl Readers {
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.
-    pub fn current_stale_percent(&self) -> Option<f64> {
+    pub(crate) fn current_stale_percent(&self) -> Option<f64> {
         self.plan.as_ref()?;
         let (_, reads, stale) = self.recent.back()?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)

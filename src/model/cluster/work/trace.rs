@@ -14,7 +14,6 @@ mod report;
 mod words;
 
 pub use report::{EventReport, TraceReport};
-pub use words::format_trace_time;
 
 /// The commit to trace, and the servers that its WAL should reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -59,7 +59,6 @@ pub struct NodeTally {
     /// Why it couldn't be read.
     pub unreadable: Option<String>,
     /// Rows that only this node or only the primary has; 0 if either couldn't be read.
-    #[serde(rename = "apart")]
     pub differing: u64,
 }
 
@@ -107,14 +106,12 @@ pub struct Verification {
     /// Writes that were in progress when the reading began: not evaluated.
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.
-    #[serde(rename = "judged")]
     pub evaluated: bool,
     /// Each side of a split brain, the lab's primary among them; empty otherwise.
     pub sides: BTreeMap<NodeName, SplitBrainSide>,
     /// Why elections didn't cover the guarantees of lost writes; empty if those had none.
     pub uncovered: Vec<String>,
     /// Lost writes that were guaranteed.
-    #[serde(rename = "lost_promised")]
     pub lost_guaranteed: u64,
     /// Whether no synchronous rule was ever seen active: all commits were asynchronous.
     pub asynchronous: bool,
@@ -291,7 +288,7 @@ fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &Write
 impl Verification {
     /// What still holds once `node` is gone, or has become a copy of the present `primary`: the writes that only it had
     /// are then on no node. None if only a new reading can show what holds.
-    pub fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
+    pub(crate) fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
         let is_involved = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
         // The verification was evaluated against a primary that isn't the primary any more.
         if self.primary.as_ref() == Some(node) || (is_involved && self.primary.as_ref() != primary) {

@@ -35,7 +35,6 @@ pub struct Writer {
     /// Clients of other groups that write here for that reason.
     pub guests: Option<GuestClients>,
     /// How many of the clients exceed the server's connection limit.
-    #[serde(rename = "without_room")]
     pub over_limit: u32,
     /// The node that the clients have moved to: the last one whose first acknowledgement has arrived. The ledger has
     /// all answers of the previous target by then.

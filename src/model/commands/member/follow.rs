@@ -1,11 +1,11 @@
 //! `follow`: which standbys may be repointed to another upstream, and the record of those that were.
 
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::OpOutput;
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::Role;
 use crate::commands::checks::{require_node, require_running};
 use crate::commands::handler::ValidationResult;
-use crate::vocabulary::journal::Tone;
 use crate::{Model, ModelMut, Node, NodeName, Op};
 
 pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> ValidationResult {
@@ -28,7 +28,7 @@ pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeN
                 "{standby} is a primary; it can't simply follow: its history may have forked. {fix}"
             ))
         }
-        Some(Role::Standby) if has_diverged_from(model, standby, upstream) => Err(format!(
+        Some(Role::Standby) if has_other_history_than(model, standby, upstream) => Err(format!(
             "{standby} has diverged from {upstream}: their histories have forked; `rejoin {standby}` makes it a copy of the primary"
         )),
         Some(Role::Standby) if is_downstream_of(model, upstream, standby) => {
@@ -45,11 +45,11 @@ pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeN
     }
 }
 
-fn has_diverged_from(model: Model, node: &NodeName, from: &NodeName) -> bool {
+fn has_other_history_than(model: Model, node: &NodeName, from: &NodeName) -> bool {
     model
         .node(node)
         .zip(model.node(from))
-        .is_some_and(|(node, from)| model.has_diverged_from(node, from))
+        .is_some_and(|(node, from)| model.has_other_history_than(node, from))
 }
 
 /// Whether `node` follows `other`, directly or through other nodes.

@@ -3,6 +3,7 @@
 use crate::cluster::command::{Command, MemberCommand, RejoinMethod};
 use crate::cluster::failover::lineage::{Rejoined, RejoinedBy};
 use crate::cluster::failover::promotion;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::NodeState;
@@ -12,7 +13,7 @@ use crate::commands::checks::{
 };
 use crate::commands::handler::ValidationResult;
 use crate::diagnosis::problems::Problem;
-use crate::vocabulary::journal::{Actor, Tone};
+use crate::vocabulary::durations::format_seconds;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Model, ModelMut, Node, NodeName, OpId, Stamp};
 
@@ -53,7 +54,7 @@ pub(super) fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
         return Vec::new();
     };
     model.log(
-        Actor::Lab,
+        EntryKind::PrimaryChanged,
         Tone::Warn,
         format!("{old} is down: {new} becomes the lab's primary"),
     );
@@ -122,7 +123,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
     // A pause is no reason to rejoin.
     let is_broken = model.problems_of(node).iter().any(Problem::needs_badge);
     let healthy =
-        node.is_standby() && is_streaming(model, node) && !is_broken && !model.has_diverged_from_primary(node);
+        node.is_standby() && is_streaming(model, node) && !is_broken && !model.has_other_history_than_primary(node);
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {
@@ -145,7 +146,7 @@ pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
             "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
              The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
         );
-        model.log(Actor::Lab, Tone::Warn, text);
+        model.log(EntryKind::TimelineIdClash, Tone::Warn, text);
     }
 }
 
@@ -179,7 +180,7 @@ pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &Write
 
     let node = node.clone();
     let text = describe_stranded(model.view(), &node, stranded_ids);
-    model.log(Actor::Lab, Tone::Warn, text);
+    model.log(EntryKind::StrandedRows, Tone::Warn, text);
 }
 
 fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> String {
@@ -250,7 +251,7 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
 
     let is_lossless = rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && !may_have_external_writes;
     let tone = if is_lossless { Tone::Good } else { Tone::Warn };
-    let seconds = model.shared.now.ms_since(started) as f64 / 1e3;
-    let text = format!("{node} follows {source} after {seconds:.1} s: {method}{fallback}{fork}{rows}{external_writes}");
+    let seconds = format_seconds(model.shared.now.ms_since(started));
+    let text = format!("{node} follows {source} after {seconds}: {method}{fallback}{fork}{rows}{external_writes}");
     (tone, text)
 }

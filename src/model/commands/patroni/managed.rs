@@ -7,13 +7,13 @@ use crate::cluster::command::{
     Command, CommandOrigin, HandoverCommand, MemberCommand, NodeCommand, PatroniAction, PowerAction, RuleCommand,
     ShellLine,
 };
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::patroni::{SCOPE, ServiceState};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::{require_no_handover, require_no_pending_start, require_node, require_running};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::vocabulary::journal::Tone;
 use crate::vocabulary::text::shell_quote_if_needed;
 use crate::{Model, ModelMut, NodeName};
 

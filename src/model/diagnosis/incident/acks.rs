@@ -131,7 +131,7 @@ impl AckLog {
     }
 
     /// For each client, all ids up to the last one that was surely acknowledged by `at`.
-    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+    pub(crate) fn writes_until(&self, at: Stamp) -> WriteIds {
         let mut ids = WriteIds::new();
         for range in self
             .batches

@@ -7,7 +7,8 @@ use crate::cluster::failover::lineage::RejoinedBy;
 use crate::diagnosis::incident::archive::{self, ArchiveLanes};
 use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
 use crate::diagnosis::incident::{Incident, IncidentLog, Loss};
-use crate::vocabulary::text::{count_with_noun, format_micros, singular_or_plural};
+use crate::vocabulary::durations::format_micros;
+use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::vocabulary::time_axis::TimeAxis;
 use crate::{NodeName, Stamp};
 
@@ -520,10 +521,10 @@ impl Bar {
             ),
             (LaneState::Lost, _) => or("acknowledged, but lost".to_owned(), &["lost"]),
             (LaneState::OneSided, _) => {
-                let only = format!("only on {}", peer.as_ref().map_or("one side", NodeName::as_str));
+                let side = peer.as_ref().map_or("one side", NodeName::as_str);
                 or(
-                    format!("acknowledged, {only}"),
-                    &[&only, only.trim_start_matches("only ")],
+                    format!("acknowledged, only on {side}"),
+                    &[&format!("only on {side}"), &format!("on {side}")],
                 )
             }
             (

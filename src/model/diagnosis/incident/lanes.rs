@@ -117,7 +117,7 @@ impl LaneState {
     }
 
     /// Whether a diagram must show it, however short it is.
-    pub fn is_landmark(self) -> bool {
+    pub(crate) fn is_landmark(self) -> bool {
         matches!(
             self,
             Self::Backup | Self::Hole | Self::NotArchived | Self::LeftOut | Self::Missing
@@ -125,7 +125,7 @@ impl LaneState {
     }
 
     /// Whether the clients want to write and can't.
-    pub fn is_outage(self) -> bool {
+    pub(crate) fn is_outage(self) -> bool {
         matches!(self, Self::Blocked | Self::Failing)
     }
 }
@@ -327,7 +327,7 @@ fn standby_state(model: Model, node: &Node) -> LaneState {
         _ => Default::default(),
     };
 
-    if node.reported.forked {
+    if model.has_diverged(node) {
         LaneState::Diverged
     } else if faults.iter().any(DirectionFaults::blocks) {
         LaneState::CutOff

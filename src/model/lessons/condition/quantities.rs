@@ -230,9 +230,9 @@ quantities! {
     "failed" Lab Count "writes refused: #" "writes refused" => |m| count_or_unknown(m.ledger.counts().failed);
     "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count_or_unknown(m.ledger.counts().unknown);
     "pending" Lab Count "writes in progress: #" "writes in progress" => |m| count_or_unknown(m.ledger.counts().pending);
-    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| QuantityValue::Number(commits_per_second(m));
-    "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.p50_us);
-    "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.p99_us);
+    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last 250 ms" => |m| QuantityValue::Number(commits_per_second(m));
+    "p50" Lab Time "median commit latency: #" "median commit latency, over the last 250 ms" => |m| millis_from_micros(m.writer.pulse.p50_us);
+    "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last 250 ms" => |m| millis_from_micros(m.writer.pulse.p99_us);
     "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
     "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
     "stranded" Lab Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.stranded));
@@ -279,7 +279,7 @@ quantities! {
     "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
     "trace_wait" Lab Time "the traced commit waited #" "how long the client of the last `trace` waited for its answer, or has waited so far" => |m| millis_from_micros(m.shared.traces.last().map(|trace| trace.wait_us(m.shared.now)));
     "released_by" Lab Text "traced commit released by: #" "the standby whose reply released the commit of the last `trace`; else none (it needed no reply), waiting, rule-change or cancel" => |m| text_or_unknown(m.shared.traces.last().and_then(CommitTrace::released_by));
-    "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.max_us);
+    "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last 250 ms" => |m| millis_from_micros(m.writer.pulse.max_us);
     "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count_or_unknown(differing_row_count(m));
     "unexpected_rows" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count_or_unknown(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));

@@ -1,10 +1,11 @@
 //! Steps that run commands, and what happens when a command fails, is refused or hangs.
 
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::commands::routing;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::StepProgress;
-use crate::vocabulary::journal::Tone;
+use crate::vocabulary::text::joined;
 use crate::{Op, OpId};
 
 /// Default time limit of a command. The slowest legitimate one is a statement in an open session: 10 minutes.
@@ -49,11 +50,10 @@ impl LessonRunner<'_> {
         }
 
         if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
-            let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             if !self.tolerates_command_failure() {
-                return self.on_action_failed(format!("{commands}: {why}"));
+                return self.on_action_failed(format!("{}: {why}", joined(commands, "; ")));
             }
-            self.log_skipped_command(&commands, &why);
+            self.log_skipped_commands(commands, &why);
         }
 
         self.move_to_command_index(self.script().progress.command_or_attempt_index() + 1, None)
@@ -70,7 +70,9 @@ impl LessonRunner<'_> {
         for command in commands {
             match self.submit_command(command) {
                 Ok(ops) => all_ops.extend(ops),
-                Err(why) if self.tolerates_command_failure() => self.log_skipped_command(&command.to_string(), &why),
+                Err(why) if self.tolerates_command_failure() => {
+                    self.log_skipped_commands(std::slice::from_ref(command), &why);
+                }
                 Err(why) => return self.on_action_failed(format!("{command}: {why}")),
             }
         }
@@ -114,10 +116,12 @@ impl LessonRunner<'_> {
         self.is_step_in_shown_solution() || self.current_step().may_fail
     }
 
-    /// Logs that the lesson continues without a command. The tone is plain, because a real failure has its own journal
+    /// Logs that the lesson continues without these commands. The tone is plain, because a real failure has its own journal
     /// entry.
-    pub(super) fn log_skipped_command(&mut self, command: &str, why: &str) {
-        self.log_to_journal(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
+    pub(super) fn log_skipped_commands(&mut self, commands: &[Command], why: &str) {
+        let text = format!("the lesson continues without `{}`: {why}", joined(commands, "; "));
+        let entry = JournalEntry::new(EntryKind::Skipped(commands.to_vec()), Tone::Plain, text);
+        self.lab.shared.add_entry(entry.by(Actor::Script));
     }
 
     /// The commands succeeded. A step that expects a refusal has failed by that.

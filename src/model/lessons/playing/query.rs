@@ -91,7 +91,7 @@ impl LessonRunner<'_> {
         if !self.current_step().may_fail {
             return self.on_action_failed(format!("{sql}: {why}"));
         }
-        self.log_skipped_command(&sql, why);
+        self.log_skipped_commands(&[query.sql.clone().into()], why);
         self.finish_step(true, why.to_owned())
     }
 }

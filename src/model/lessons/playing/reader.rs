@@ -2,10 +2,10 @@
 
 use crate::Lab;
 use crate::cluster::command::Command;
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Playback};
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Jump, Step, StepProgress};
-use crate::vocabulary::journal::{Actor, Tone};
 
 /// Handles a playback key.
 pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
@@ -23,7 +23,8 @@ fn leave_lesson(lab: &mut Lab) {
     lab.shared.suspended_script = lab.shared.script.take();
     if let Some(script) = &lab.shared.suspended_script {
         let text = format!("left the lesson \"{}\"; X resumes it", script.title);
-        lab.log(Actor::User, Tone::Plain, text);
+        lab.shared
+            .add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
     }
 }
 
@@ -63,10 +64,13 @@ fn resume_lesson(lab: &mut Lab) {
         "; it expects the cluster as it left it: [ rebuilds it"
     };
 
-    lab.log(
-        Actor::User,
-        Tone::Plain,
-        format!("back at the lesson \"{}\"{caveat}", script.title),
+    lab.shared.add_entry(
+        JournalEntry::new(
+            EntryKind::Lesson,
+            Tone::Plain,
+            format!("back at the lesson \"{}\"{caveat}", script.title),
+        )
+        .by(Actor::User),
     );
     lab.shared.script = Some(script);
 }

@@ -1,11 +1,11 @@
 //! Tasks: learners reach the goal with their own solution. In a headless run, or if the learner asks for it, the lab
 //! runs its own solution.
 
+use crate::cluster::journal::Tone;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 use crate::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
-use crate::vocabulary::journal::Tone;
 
 /// Why the goal of a task can't be reached any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,10 +3,10 @@
 //! matches it again.
 
 use crate::cluster::command::{Command, Sql};
+use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Step, StepProgress};
-use crate::vocabulary::journal::Tone;
 use crate::{Group, Lab, OpId};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's

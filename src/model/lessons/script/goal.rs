@@ -118,7 +118,7 @@ impl GoalQuery {
 
 impl Step {
     /// Whether it is a "Your turn" whose file says when it is done.
-    pub fn has_target_state(&self) -> bool {
+    pub(crate) fn has_target_state(&self) -> bool {
         self.by_learner && !(self.done.is_empty() && self.queries.is_empty())
     }
 }

@@ -40,7 +40,7 @@ impl HiddenEntries {
     }
 
     /// The nearest entry that is not hidden; an earlier one, if there is any.
-    pub fn nearest_visible_entry(&self, entry: usize) -> usize {
+    pub(crate) fn nearest_visible_entry(&self, entry: usize) -> usize {
         let Self { task, question } = self;
         match entry.max(task.end) {
             n if !question.contains(&n) => n,

@@ -7,7 +7,7 @@ use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {
     /// Why the learner may not run this command now: the task allows only the shell and SQL.
-    pub fn why_task_refuses(&self, command: &Command) -> Option<String> {
+    pub(crate) fn why_task_refuses(&self, command: &Command) -> Option<String> {
         let is_learners_attempt = self.is_interactive() && !self.showing_solution;
         let is_restricted = is_learners_attempt && self.current_step().is_some_and(|step| step.shell_only);
         (is_restricted && command.is_shortcut())
@@ -15,7 +15,7 @@ impl Script {
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
-    pub fn first_solution_step(&self) -> Option<usize> {
+    pub(crate) fn first_solution_step(&self) -> Option<usize> {
         if !self.has_open_task() {
             return None;
         }

@@ -3,12 +3,12 @@
 use replab_model::cluster::command::{
     Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
 };
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::lessons::script::{Script, Step, StepProgress};
-use replab_model::vocabulary::journal::Tone;
 use replab_model::{Lab, LabStage, Model, NodeName};
 
 use crate::input::bindings::next_steps::has_failed;

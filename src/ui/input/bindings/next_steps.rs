@@ -104,7 +104,7 @@ fn repairs_after_promotion<'a>(model: Model<'a>, primary: &'a Node) -> Vec<NextS
     let needs_rejoin = |node: &Node| {
         let is_same_cluster = node.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
         let is_old_primary = is_replaced(node) && node.is_down() && is_same_cluster;
-        is_old_primary || node.reported.forked || (follows_replaced(node) && !model.can_follow(node, primary))
+        is_old_primary || model.has_diverged(node) || (follows_replaced(node) && !model.can_follow(node, primary))
     };
     let to_rejoin = idle_others(model, primary).find(|node| !node.is_frozen() && needs_rejoin(node));
 

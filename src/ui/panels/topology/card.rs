@@ -127,7 +127,7 @@ fn node_card_note(model: Model, node: &Node, standby: Option<&StandbyStatus>, wa
     // The text says "forked" itself, or the node is shown as a second primary.
     let is_divergence_shown = standby.is_some_and(|status| status.link == LinkStatus::Forked)
         || model.rival_primaries().any(|rival| rival.name == node.name);
-    if is_divergence_shown || !model.has_diverged_from_primary(node) {
+    if is_divergence_shown || !model.has_other_history_than_primary(node) {
         text
     } else if text.is_empty() {
         "diverged".to_owned()

@@ -145,7 +145,7 @@ fn cell_text(shared: &Shared, subscription: &SubscriptionStatus, width: usize, t
         Some(age_us) if arrow.is_healthy => metrics::format_micros(age_us),
         _ => arrow.word,
     };
-    let short_word = if word.starts_with("silent ") { "silent" } else { &word };
+    let short_word = arrow.short_word.unwrap_or(&word);
 
     let head = arrow.right_head;
     let texts = [

@@ -164,7 +164,7 @@ impl LinkFaultKind {
     }
 
     /// The state of a link that has it.
-    pub fn link_state_name(self) -> &'static str {
+    pub(crate) fn link_state_name(self) -> &'static str {
         self.verb_state_and_symbol()[1]
     }
 

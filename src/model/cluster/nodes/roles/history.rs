@@ -4,10 +4,10 @@ use super::{SeenPromotion, is_being_changed, is_settled};
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::handover::Timeline;
 use crate::cluster::failover::promotion;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::recovery::RecoveryTarget;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::nodes::setup::Setup;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{Lsn, ModelMut, Node, NodeName};
 
 /// Updates the history that a node's data belongs to, if the data is a new copy or the node has begun a timeline. It
@@ -59,7 +59,7 @@ pub(super) fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setu
             wal: standby_wal.unwrap_or_default(),
         };
 
-        let diverged = model.has_diverged_from_primary(node);
+        let diverged = model.has_other_history_than_primary(node);
         let source = as_standby.and_then(|old| old.setup.as_ref()?.source.as_ref());
         let application_name = source.map_or_else(|| name.to_string(), |s| s.application_name.clone());
         model.group.seen_promotion = Some(SeenPromotion {
@@ -156,7 +156,7 @@ fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) 
         Some(_) => format!("{name} has started from a base backup. It runs as {role}"),
         None => format!("{name} has started from a copy of the cluster's files. It runs as {role}"),
     };
-    model.log(Actor::Lab, Tone::Plain, text);
+    model.log(EntryKind::DataReplaced(name.clone()), Tone::Plain, text);
     model.set_history(name, history);
     model.forget_replaced_data(name);
 }

@@ -2,9 +2,9 @@
 
 use super::is_settled;
 use crate::cluster::command::Command;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::wording;
-use crate::vocabulary::journal::{Actor, Tone};
 use crate::{ModelMut, NodeName};
 
 /// Reports a synchronous rule that no command has set.
@@ -42,7 +42,7 @@ pub(super) fn report_rule_change(model: &mut ModelMut, name: &NodeName, previous
         }
         rule => format!("the rule on {name} is {rule} now"),
     };
-    model.log(Actor::Lab, Tone::Plain, text);
+    model.log(EntryKind::RuleChanged(name.clone()), Tone::Plain, text);
 }
 
 pub(super) fn report_role_or_timeline_change(
@@ -57,7 +57,7 @@ pub(super) fn report_role_or_timeline_change(
         ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
         ((_, old), (_, new)) => format!("{name} went from timeline {old} to {new}"),
     };
-    model.log(Actor::Lab, Tone::Plain, text);
+    model.log(EntryKind::RoleChanged(name.clone()), Tone::Plain, text);
 }
 
 /// A server may silently initialise an empty data directory and continue as if nothing had happened.
@@ -66,29 +66,29 @@ pub(super) fn report_other_system_identifier(model: &mut ModelMut, name: &NodeNa
         "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
          the lab. Writes can no longer be verified; `reset` rebuilds the lab"
     );
-    model.log(Actor::Lab, Tone::Bad, text.clone());
+    model.log(EntryKind::OtherCluster(name.clone()), Tone::Bad, text.clone());
     model.foreign_node.get_or_insert(text);
 }
 
 /// Reports once that a standby has diverged from its upstream. Its log may say nothing: with equal timeline numbers
 /// PostgreSQL may keep streaming.
 pub(super) fn report_divergence(model: &mut ModelMut, name: &NodeName) {
-    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else {
+    let Some(node) = model.node(name).filter(|n| !n.was_seen_diverged && n.is_standby()) else {
         return;
     };
     let Some(upstream) = model.upstream_of(node) else {
         return;
     };
-    if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
+    if model.view().pending_start_of(name).is_some() || !model.has_other_history_than(node, upstream) {
         return;
     }
 
     let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
     if let Some(node) = model.node_mut(name) {
-        node.reported.forked = true;
+        node.was_seen_diverged = true;
     }
 
-    model.log(Actor::Lab, Tone::Bad, text);
+    model.log(EntryKind::Diverged(name.clone()), Tone::Bad, text);
 }
 
 /// Reports a second primary once; not during a handover, when the last sample may be outdated.
@@ -116,5 +116,5 @@ pub(super) fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
         "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
          lacks. {next_step}; `verify` says which rows only one of them has"
     );
-    model.log(Actor::Lab, Tone::Bad, text);
+    model.log(EntryKind::SecondPrimary(name.clone()), Tone::Bad, text);
 }

@@ -1,19 +1,11 @@
 //! A traced commit in words: its result, and one sentence for each message.
 
+use crate::cluster::journal::Tone;
 use crate::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
-use crate::vocabulary::journal::Tone;
+use crate::vocabulary::durations::{format_micros, format_trace_time};
 use crate::vocabulary::terms::{CommitLevel, SyncState};
-use crate::vocabulary::text::{format_micros, joined, singular_or_plural};
+use crate::vocabulary::text::{joined, singular_or_plural};
 use crate::{NodeName, Stamp};
-
-/// Microseconds as "0.4 ms", "502 ms" or "12.0 s": times that stand in one column need no smaller unit.
-pub fn format_trace_time(us: u64) -> String {
-    if us < 1_000 {
-        format!("{:.1} ms", us as f64 / 1e3)
-    } else {
-        format_micros(us)
-    }
-}
 
 impl TraceMessage {
     /// Its label on an arrow.

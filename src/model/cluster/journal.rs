@@ -6,18 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ExactStep, Stamp};
 
+mod kind;
+
+pub use kind::EntryKind;
+
 const MAX_ENTRIES: usize = 2_000;
 
 /// Where an entry comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Actor {
-    #[serde(rename = "You")]
     User,
     /// The lesson.
     Script,
     Lab,
     /// `replab do`, from another program.
-    #[serde(rename = "Outside")]
     External,
     /// What Patroni has logged, or has written to etcd.
     Patroni,
@@ -48,25 +50,46 @@ pub enum Tone {
 }
 
 /// An entry of the journal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JournalEntry {
     /// When it was written.
     pub at: Stamp,
     /// Where it comes from.
-    #[serde(rename = "who")]
     pub actor: Actor,
+    pub kind: EntryKind,
     pub tone: Tone,
-    /// One sentence.
+    /// One sentence. It is only shown.
     pub text: String,
     /// The exact SQL, file lines or engine calls behind it.
     pub steps: Vec<ExactStep>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+impl JournalEntry {
+    /// An entry of the lab itself, without steps. It gets its time when it is written.
+    pub fn new(kind: EntryKind, tone: Tone, text: impl Into<String>) -> Self {
+        Self {
+            at: Stamp(0),
+            actor: Actor::Lab,
+            kind,
+            tone,
+            text: text.into(),
+            steps: Vec::new(),
+        }
+    }
+
+    pub(crate) fn by(self, actor: Actor) -> Self {
+        Self { actor, ..self }
+    }
+
+    pub(crate) fn with_steps(self, steps: Vec<ExactStep>) -> Self {
+        Self { steps, ..self }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Journal {
     entries: VecDeque<JournalEntry>,
     /// How many old entries were dropped: readers refer to entries by number.
-    #[serde(rename = "gone")]
     dropped: usize,
     /// For the entry of a command, the number of the entry with its result.
     results: BTreeMap<usize, usize>,
@@ -87,10 +110,15 @@ impl Journal {
         self.entries.truncate(entry.saturating_sub(self.dropped));
     }
 
-    /// Redacts the text of each entry that `is_secret`. The entries keep their numbers.
-    pub fn redact(&mut self, is_secret: impl Fn(&str) -> bool) {
-        for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {
+    /// Redacts the text of each entry that `is_secret`, or whose command is. The entries keep their numbers.
+    pub(crate) fn redact(&mut self, is_secret: impl Fn(&str) -> bool) {
+        let has_secret = |entry: &&mut JournalEntry| {
+            let mut commands = entry.kind.commands().iter();
+            is_secret(&entry.text) || commands.any(|command| is_secret(&command.to_string()))
+        };
+        for entry in self.entries.iter_mut().filter(has_secret) {
             "(left out: this line may have a password)".clone_into(&mut entry.text);
+            entry.kind = EntryKind::Redacted;
         }
     }
 
@@ -105,17 +133,17 @@ impl Journal {
     }
 
     /// Entry `n`, or the nearest one that is still kept; None while the journal is empty.
-    pub fn nearest_kept_entry(&self, n: usize) -> Option<(usize, &JournalEntry)> {
+    pub(crate) fn nearest_kept_entry(&self, n: usize) -> Option<(usize, &JournalEntry)> {
         let last = self.total_entries_written().checked_sub(1)?;
         let n = n.clamp(self.dropped, last);
         self.entries.get(n - self.dropped).map(|entry| (n, entry))
     }
 
-    /// The number of the newest entry that ends with this text.
-    pub(crate) fn last_with(&self, text: &str) -> Option<usize> {
+    /// The number of the newest entry of this kind.
+    pub(crate) fn last_of_kind(&self, kind: &EntryKind) -> Option<usize> {
         self.entries
             .iter()
-            .rposition(|entry| entry.text.ends_with(text))
+            .rposition(|entry| entry.kind == *kind)
             .map(|i| self.dropped + i)
     }
 

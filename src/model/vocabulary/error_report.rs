@@ -1,0 +1,114 @@
+//! Why a sample or an action failed.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// How far an attempt got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ErrorKind {
+    /// There was no connection to the server.
+    Connect,
+    /// The server didn't answer in time.
+    Timeout,
+    /// The connection ended before the answer.
+    ConnectionLost,
+    /// The server answered with an error that has this SQLSTATE.
+    Server(String),
+    Other,
+}
+
+/// A failure: its kind, and a message that is only shown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Recorded")]
+pub struct ErrorReport {
+    pub kind: ErrorKind,
+    pub message: String,
+}
+
+impl ErrorReport {
+    pub fn sqlstate(&self) -> Option<&str> {
+        if let ErrorKind::Server(sqlstate) = &self.kind {
+            Some(sqlstate)
+        } else {
+            None
+        }
+    }
+}
+
+impl fmt::Display for ErrorReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl From<String> for ErrorReport {
+    fn from(message: String) -> Self {
+        let kind = ErrorKind::Other;
+        Self { kind, message }
+    }
+}
+
+impl From<&str> for ErrorReport {
+    fn from(message: &str) -> Self {
+        message.to_owned().into()
+    }
+}
+
+/// A failure in a recording. Those of the released versions have only the message.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Recorded {
+    Message(String),
+    Report { kind: ErrorKind, message: String },
+}
+
+impl From<Recorded> for ErrorReport {
+    fn from(recorded: Recorded) -> Self {
+        match recorded {
+            Recorded::Report { kind, message } => Self { kind, message },
+            Recorded::Message(message) => Self {
+                kind: kind_of_released_message(&message),
+                message,
+            },
+        }
+    }
+}
+
+/// Reads the wording of the released versions, which stays as it is in their recordings.
+fn kind_of_released_message(message: &str) -> ErrorKind {
+    let words = message.split_once(": ").and_then(|(start, _)| start.split_once(' '));
+    match words {
+        Some(("ERROR" | "FATAL" | "PANIC", sqlstate)) if sqlstate.len() == 5 => ErrorKind::Server(sqlstate.to_owned()),
+        _ if message.starts_with("no answer") => ErrorKind::Timeout,
+        _ if message.starts_with("can't connect") => ErrorKind::Connect,
+        _ if message.starts_with("the connection ended") => ErrorKind::ConnectionLost,
+        _ => ErrorKind::Other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn kind_comes_from_the_message_only_in_released_recordings() {
+        for (message, kind) in [
+            (
+                "FATAL 53300: sorry, too many clients",
+                ErrorKind::Server("53300".into()),
+            ),
+            ("no answer within 600 ms", ErrorKind::Timeout),
+            ("can't connect to 127.0.0.1:53300: refused", ErrorKind::Connect),
+            ("the connection ended: reset", ErrorKind::ConnectionLost),
+            ("s1 is not promoted", ErrorKind::Other),
+        ] {
+            assert_eq!(from_value::<ErrorReport>(json!(message)).unwrap().kind, kind);
+
+            let untyped = ErrorReport::from(message);
+            assert_eq!(from_value::<ErrorReport>(json!(untyped)).unwrap(), untyped);
+        }
+    }
+}

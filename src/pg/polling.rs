@@ -1,0 +1,31 @@
+//! Polling for changes that a server or an engine doesn't announce.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+/// Paces the attempts of a wait that has a time limit: `while !is_done() && polling.retry().await {}`.
+#[derive(Clone, Copy, Debug)]
+pub struct Polling {
+    deadline: Instant,
+    interval: Duration,
+}
+
+impl Polling {
+    /// The time limit begins now.
+    pub fn new(limit: Duration, interval: Duration) -> Self {
+        Self {
+            deadline: Instant::now() + limit,
+            interval,
+        }
+    }
+
+    /// Pauses before the next attempt. False, without a pause, once the time is up.
+    pub async fn retry(&self) -> bool {
+        let has_time = Instant::now() < self.deadline;
+        if has_time {
+            sleep(self.interval).await;
+        }
+        has_time
+    }
+}
