@@ -253,7 +253,7 @@ fn docs_list_every_command_quantity_field_and_key() {
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
     let commands =
         replab_model::cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
-    assert_table(page, "| `sync off", &commands.collect::<String>());
+    assert_table("docs/lab-commands.md", "| `sync off", &commands.collect::<String>());
     let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
         row(
             &q.of
