@@ -10,7 +10,7 @@ use crate::architecture::{code, rust_files};
 const LAYERS: [&str; 6] = ["vocabulary", "cluster", "diagnosis", "commands", "lessons", "update"];
 
 /// Each file that uses a higher layer, and that layer.
-const EXCEPTIONS: [(&str, &str); 6] = [
+const EXCEPTIONS: [(&str, &str); 7] = [
     // These structs own all state, including that of the higher layers.
     ("cluster/nodes/node.rs", "diagnosis"),
     ("cluster/state/group.rs", "diagnosis"),
@@ -19,6 +19,8 @@ const EXCEPTIONS: [(&str, &str); 6] = [
     ("cluster/messages.rs", "lessons"),
     // The lower layers ask about the lesson only here.
     ("cluster/state/lesson.rs", "lessons"),
+    // Only the timeline knows when each write was acknowledged.
+    ("cluster/restore/copies.rs", "diagnosis"),
     // Advice names a command only if the lab would accept it, and shows its equivalent for a shell.
     ("diagnosis/explanation.rs", "commands"),
 ];

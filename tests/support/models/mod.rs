@@ -257,10 +257,11 @@ fn set_silent_since(standby: &mut Sample, since_us: i64) {
     standby.receiver.as_mut().unwrap().last_msg_age_us = Some(since_us);
 }
 
-/// Adds an entry that starts the command before the text's colon. Without a command there, it is about a link.
+/// Adds an entry about the command before the text's colon. Without a command there, it is about a link.
 pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps: &[&str]) {
     let kind = match text.split(':').next().unwrap().parse() {
-        Ok(command) => EntryKind::Command(command),
+        Ok(command) if tone == Tone::Plain => EntryKind::Command(command),
+        Ok(command) => EntryKind::CommandDone(command),
         Err(_) => EntryKind::LinkState("s1".parse().unwrap()),
     };
     log_kind(model, when, who, kind, tone, text, steps);
