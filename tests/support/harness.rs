@@ -36,6 +36,8 @@ use super::patroni::PatroniSetup;
 
 /// How long something may take on a busy machine.
 pub const DEADLINE: Duration = Duration::from_mins(1);
+/// The first lab in Docker makes a template for each group, and one takes most of a minute on a busy machine.
+const START_DEADLINE: Duration = Duration::from_mins(5);
 
 /// A running lab and its test environment.
 pub struct Harness {
@@ -215,10 +217,9 @@ impl Harness {
             session: LabSession::open(runtime, key, opening, recorder).unwrap(),
             env,
         };
+        let has_started = |lab: &Lab| (lab.shared.stage != LabStage::Starting).then_some(());
         harness
-            .until("the lab to start", |m| {
-                (m.shared.stage != LabStage::Starting).then_some(())
-            })
+            .until_within(START_DEADLINE, "the lab to start", has_started)
             .await;
         assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
         assert!(
@@ -277,7 +278,11 @@ impl Harness {
 
     /// The same for a probe of all groups.
     pub async fn until_lab<T>(&mut self, what: &str, probe: impl Fn(&Lab) -> Option<T>) -> T {
-        let end = Instant::now() + DEADLINE;
+        self.until_within(DEADLINE, what, probe).await
+    }
+
+    async fn until_within<T>(&mut self, limit: Duration, what: &str, probe: impl Fn(&Lab) -> Option<T>) -> T {
+        let end = Instant::now() + limit;
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
