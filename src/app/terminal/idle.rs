@@ -42,7 +42,9 @@ impl IdleTimer {
 fn is_measuring(lab: &Lab) -> bool {
     let shared = &lab.shared;
     let has_active_lesson = shared.lesson().is_some_and(|script| !waits_for_reader(script));
-    shared.stage != LabStage::Live || !shared.ops.is_empty() || has_active_lesson
+    // A subscription counts as silent when its last sampled heartbeat is a second old.
+    let has_subscriptions = !shared.subscriptions.is_empty();
+    shared.stage != LabStage::Live || !shared.ops.is_empty() || has_active_lesson || has_subscriptions
 }
 
 /// A task doesn't count, because the lesson watches its goal and its forbidden conditions.
@@ -58,6 +60,7 @@ fn waits_for_reader(script: &Script) -> bool {
 mod tests {
     use replab_model::Stamp;
     use replab_model::cluster::messages::Msg;
+    use replab_model::cluster::nodes::topology::Topology;
     use replab_model::lessons::script::Step;
 
     use super::*;
@@ -87,6 +90,15 @@ mod tests {
             tokio::time::advance(IDLE_AFTER).await;
             assert_eq!(timer.has_expired(&lab), becomes_idle, "{progress:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lab_with_a_subscription_never_becomes_idle() {
+        let mut lab = lab_in(StepProgress::Reading(Stamp(0)));
+        lab.shared.subscriptions = Topology::with_primaries(2, 0).subscriptions;
+        let mut timer = IdleTimer::new();
+        tokio::time::advance(IDLE_AFTER).await;
+        assert!(!timer.has_expired(&lab));
     }
 
     #[tokio::test(start_paused = true)]
