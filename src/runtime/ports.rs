@@ -99,10 +99,10 @@ fn below_ephemeral_range() -> Range<u16> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
-
     use std::collections::BTreeSet;
     use std::net::TcpListener;
+
+    use tokio::time::{Instant, sleep};
 
     use super::*;
 

@@ -403,6 +403,15 @@ fn full_archive_is_no_full_data_disk() {
 }
 
 #[test]
+fn parallel_query_without_shared_memory_is_reported_once() {
+    let mut lab = Lab::with(None);
+    let error = "could not resize shared memory segment \"/PostgreSQL.1\" to 8 bytes: No space left on device";
+    let lines = vec![LogLine::new("ERROR", error); 3];
+    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(lines))));
+    assert_eq!(lab.count(&EntryKind::SharedMemoryFull(name("p"))), 1);
+}
+
+#[test]
 fn nothing_cancelled_is_no_warning() {
     let mut lab = Lab::with(None);
     lab.command("cancel");

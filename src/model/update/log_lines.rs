@@ -18,8 +18,17 @@ pub fn on_log_lines(model: &mut ModelMut, name: &NodeName, lines: Vec<LogLine>) 
     let Some(node) = model.node(name) else { return };
     let last_kept = node.logs.back().map(|entry| entry.line.clone());
     let mut previous = last_kept.as_ref();
+    let mut last_event = None;
     for line in &lines {
-        follow_line(model, name, line, previous);
+        if let Some(event) = line.event() {
+            // Each process of a parallel query logs the same error, and one signal may kill several.
+            let is_repeated = matches!(event, LogEvent::SharedMemoryFull | LogEvent::ProcessKilled)
+                && last_event.as_ref() == Some(&event);
+            if !is_repeated {
+                follow_event(model, name, event.clone(), line, previous);
+            }
+            last_event = Some(event);
+        }
         previous = Some(line);
     }
 
@@ -32,8 +41,7 @@ pub fn on_log_lines(model: &mut ModelMut, name: &NodeName, lines: Vec<LogLine>) 
     lifecycle::report_exits(model);
 }
 
-fn follow_line(model: &mut ModelMut, name: &NodeName, line: &LogLine, previous: Option<&LogLine>) {
-    let Some(event) = line.event() else { return };
+fn follow_event(model: &mut ModelMut, name: &NodeName, event: LogEvent, line: &LogLine, previous: Option<&LogLine>) {
     match event {
         LogEvent::Starting => {
             if let Some(node) = model.node_mut(name) {

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::NodeName;
+
 /// How far an attempt got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ErrorKind {
@@ -20,7 +22,7 @@ pub enum ErrorKind {
 
 /// A failure: its kind, and a message that is only shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Recorded")]
+#[serde(from = "Recorded", into = "Recorded")]
 pub struct ErrorReport {
     pub kind: ErrorKind,
     pub message: String,
@@ -55,8 +57,9 @@ impl From<&str> for ErrorReport {
     }
 }
 
-/// A failure in a recording. Those of the released versions have only the message.
-#[derive(Deserialize)]
+/// A failure in a recording. The released versions write and read only the message, so the kind is added only where the
+/// message doesn't show it.
+#[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Recorded {
     Message(String),
@@ -73,6 +76,21 @@ impl From<Recorded> for ErrorReport {
             },
         }
     }
+}
+
+impl From<ErrorReport> for Recorded {
+    fn from(ErrorReport { kind, message }: ErrorReport) -> Self {
+        if kind == kind_of_released_message(&message) {
+            Self::Message(message)
+        } else {
+            Self::Report { kind, message }
+        }
+    }
+}
+
+/// The node in a reader's error, which the released versions have recorded only in its message.
+pub(crate) fn node_of_released_read_error(message: &str) -> Option<NodeName> {
+    message.split_once(": ")?.0.parse().ok()
 }
 
 /// Reads the wording of the released versions, which stays as it is in their recordings.
@@ -94,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kind_comes_from_the_message_only_in_released_recordings() {
+    fn released_messages_keep_their_form_and_every_kind_survives() {
         for (message, kind) in [
             (
                 "FATAL 53300: sorry, too many clients",
@@ -105,7 +123,9 @@ mod tests {
             ("the connection ended: reset", ErrorKind::ConnectionLost),
             ("s1 is not promoted", ErrorKind::Other),
         ] {
-            assert_eq!(from_value::<ErrorReport>(json!(message)).unwrap().kind, kind);
+            let report: ErrorReport = from_value(json!(message)).unwrap();
+            assert_eq!(report.kind, kind);
+            assert_eq!(json!(report), json!(message));
 
             let untyped = ErrorReport::from(message);
             assert_eq!(from_value::<ErrorReport>(json!(untyped)).unwrap(), untyped);

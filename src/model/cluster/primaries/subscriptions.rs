@@ -18,7 +18,7 @@ worded! {
         /// Not known yet, or no longer: the subscriber doesn't answer.
         #[default]
         Unseen = "unknown",
-Streaming = "streaming",
+        Streaming = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
         Connected = "connected",
         /// It copies the existing rows of a table.
@@ -26,7 +26,7 @@ Streaming = "streaming",
         /// Nothing new arrives.
         Silent = "silent",
         /// A change can't be applied: PostgreSQL keeps retrying, and holds all later ones back.
-Failing = "fails",
+        Failing = "fails",
         /// It has no worker.
         Idle = "no worker",
         Disabled = "disabled",

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::nodes::topology::RegionName;
+use crate::vocabulary::error_report::node_of_released_read_error;
 use crate::vocabulary::text::quote_input;
 use crate::{NodeName, Stamp};
 
@@ -329,6 +330,8 @@ impl Readers {
             return;
         }
 
+        let released = || node_of_released_read_error(pulse.last_error.as_ref()?);
+        pulse.failed_node = pulse.failed_node.clone().or_else(released);
         if pulse.nodes.is_empty() {
             // No client could read since the last report, so the last error still applies.
             pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
