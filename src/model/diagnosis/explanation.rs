@@ -42,7 +42,7 @@ pub struct NodeStatus {
 /// One problem of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
-    /// The word of its [`ProblemState`].
+    /// The word of its `ProblemState`.
     pub state: String,
     /// The state in a sentence.
     pub summary: String,

@@ -12,7 +12,7 @@ pub enum Takeover {
     /// This standby would be promoted.
     By {
         node: NodeName,
-        /// Acknowledged writes of the lab's clients that it lacks: an estimate, see [`crate::cluster::work::acked_wal`].
+        /// Acknowledged writes of the lab's clients that it lacks: an estimate, see `work::acked_wal`.
         missing_writes: u64,
         /// Whether it also lacks WAL with writes that weren't counted: those of an earlier primary, or of other
         /// programs.

@@ -126,7 +126,7 @@ impl<'a> Model<'a> {
             .collect()
     }
 
-    /// The [`Self::foreign_senders`] that PostgreSQL counts now. Another may be next at any moment, so a durability
+    /// The foreign senders that PostgreSQL counts now. Another may be next at any moment, so a durability
     /// guarantee requires that there are no foreign senders at all.
     pub fn counted_foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         self.foreign_senders(server)
