@@ -1,6 +1,7 @@
 //! Runs this binary's tests as libtest would, but with timeouts, skips at run time (`support::skip`) and the options of
 //! the extended suite. Each test has its own process, whose output is shown only if it fails.
 
+mod cpu_share;
 mod durations;
 mod postgresql;
 mod stop;
@@ -20,6 +21,7 @@ use clap::Parser;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tempfile::TempDir;
 
+use self::cpu_share::CpuShare;
 use self::durations::Durations;
 use crate::extended::{self, items};
 use crate::support::{env, skip};
@@ -156,6 +158,7 @@ pub fn main() -> ExitCode {
     let trials = tests.into_iter().map(|test| trial(test, &run)).collect();
     let args = libtest_arguments(&options);
 
+    let _cpu_share = (runs_any && options.suite.extended).then(CpuShare::enter);
     stop::watch_signals();
     let conclusion = libtest_mimic::run(&args, trials);
     if args.list {
