@@ -21,6 +21,7 @@ pub struct Browser {
     answers: BufReader<ChildStdout>,
     calls: u64,
     session: Value,
+    ignored_path: Option<&'static str>,
     _home: tempfile::TempDir,
 }
 
@@ -47,6 +48,7 @@ impl Browser {
             answers,
             calls: 0,
             session: Value::Null,
+            ignored_path: None,
             _home: home,
         };
         let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}))["targetId"].take();
@@ -56,6 +58,11 @@ impl Browser {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         browser.call("Emulation.setDeviceMetricsOverride", size);
         browser
+    }
+
+    /// From now on, an error doesn't fail the test if the address of its script or page contains this path.
+    pub fn ignore_errors_under(&mut self, path: &'static str) {
+        self.ignored_path = Some(path);
     }
 
     /// The result of a method; null if it failed, as it does while a page loads. An error in a page's script fails the
@@ -84,7 +91,13 @@ impl Browser {
                 "the browser has ended, or is missing: apt-get install chromium"
             );
             let mut answer: Value = serde_json::from_slice(&bytes).unwrap();
-            assert_ne!(answer["method"], "Runtime.exceptionThrown", "{answer}");
+            if answer["method"] == "Runtime.exceptionThrown" {
+                let details = answer["params"]["exceptionDetails"].to_string();
+                assert!(
+                    self.ignored_path.is_some_and(|path| details.contains(path)),
+                    "{details}"
+                );
+            }
             if answer["id"] == self.calls {
                 return answer["result"].take();
             }

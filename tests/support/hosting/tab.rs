@@ -31,9 +31,9 @@ impl Tab {
     pub fn new(wrapper: &[&str]) -> Self {
         let mut browser = Browser::start_through(wrapper, WINDOW);
         browser.call("Security.setIgnoreCertificateErrors", json!({"ignore": true}));
-        // An error in a script of the hub's pages must not fail the test. The browser aborts loading such a script when
-        // another test changes the machine's networks.
-        browser.call("Runtime.disable", json!({}));
+        // The browser aborts loading the scripts of the hub's own pages when another test changes the machine's networks.
+        // A seat's page has all its scripts inline.
+        browser.ignore_errors_under("/hub/");
         Self(RefCell::new(browser))
     }
 
