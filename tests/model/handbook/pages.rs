@@ -10,8 +10,8 @@ use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
-                    servers. [Teaching a class](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe pages from 41 on reveal the cause and a solution: \
-                    play these exercises first.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
+                    servers. [Teaching a class](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe page of an exercise reveals its cause and a solution, \
+                    so play the exercise before you read it.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
         .to_owned();
     for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {
         let Script { name, title, .. } = &lesson.script;
@@ -57,20 +57,17 @@ pub fn cheat_sheet(lessons: &[Scenario]) -> String {
             step.related_recipes.contains(&recipe.name)
                 || matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown))
         };
-        let users = lessons
-            .iter()
-            .map(|lesson| &lesson.script)
-            .filter(|script| script.steps.iter().any(shows));
-        let links: Vec<String> = users
-            .map(|s| format!("[{}](course/{}.md)", &s.name[..2], s.name))
-            .collect();
-        assert!(!links.is_empty(), "no lesson leads to {}", recipe.name);
+        let mut scripts = lessons.iter().map(|lesson| &lesson.script);
+        let first = scripts.find(|script| script.steps.iter().any(shows));
+        let lesson = &first
+            .unwrap_or_else(|| panic!("no lesson leads to {}", recipe.name))
+            .name;
         let _ = writeln!(
             text,
-            "\n## {}\n\n{markdown}\n\nRecipe `{}`, in {}.",
+            "\n## {}\n\n{markdown}\n\nRecipe `{}`, first used in [lesson {}](course/{lesson}.md).",
             recipe.title,
             recipe.name,
-            links.join(", ")
+            &lesson[..2]
         );
     }
     text
