@@ -234,7 +234,8 @@ async fn drop_and_list_leftovers(op: &Operation, subscription: &ResolvedSubscrip
     let name = plan.name();
     let mut leftovers = Vec::new();
 
-    op.steps.record_sql(subscriber, sql::drop_subscription(&name));
+    op.steps
+        .record_sql(subscriber, sql::drop_subscription(&name).join("; "));
     if let Err(why) = drop_subscription_if_exists(&op.lab, subscriber, &name).await {
         leftovers.push(format!("{subscriber} still has {name}: {why}"));
     }
@@ -258,8 +259,8 @@ async fn drop_subscription_if_exists(lab: &Context, subscriber: &NodeName, name:
     }
 
     let mut session = Session::open(lab, subscriber, false).await?;
-    for statement in sql::drop_subscription(name).split("; ") {
-        session.query(statement).await?;
+    for statement in sql::drop_subscription(name) {
+        session.query(&statement).await?;
     }
     Ok(())
 }

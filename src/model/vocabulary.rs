@@ -8,6 +8,7 @@ pub(crate) mod lsn;
 pub(crate) mod mutex;
 pub mod ranges;
 pub mod rng;
+pub mod sentences;
 pub mod sql;
 pub mod steps;
 pub mod terms;

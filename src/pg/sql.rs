@@ -343,11 +343,13 @@ pub fn is_synced_slot(slot: &str) -> String {
 }
 
 /// Drops a subscription without asking its publisher, which may be gone: the slot stays there.
-pub fn drop_subscription(name: &str) -> String {
+pub fn drop_subscription(name: &str) -> [String; 3] {
     let name = ident(name);
-    format!(
-        "ALTER SUBSCRIPTION {name} DISABLE; ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}"
-    )
+    [
+        format!("ALTER SUBSCRIPTION {name} DISABLE"),
+        format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)"),
+        format!("DROP SUBSCRIPTION {name}"),
+    ]
 }
 
 /// Makes a subscription skip the transaction that ends at `end` (manual, logical replication, "Conflicts").

@@ -198,7 +198,7 @@ fn waiting_commits_name_the_awaited_standbys() {
             .sync_standby_countdown()
             .is_some_and(|c| c.on.as_str() == "s1" && c.left_ms() > Some(50_000))
     );
-    assert!(lab.model.first_group().describe_rule().contains("s1 is silent"));
+    assert!(lab.model.first_group().describe_rule().text.contains("s1 is silent"));
     lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
     assert!(lab.logged("no commit is blocked any more"));
 }

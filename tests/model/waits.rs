@@ -164,9 +164,9 @@ fn status_refers_to_the_server_the_clients_use() {
         [("client 1", true), ("client 2", true)]
     );
     assert_eq!(lab.needs(), ("1 of s1, s2".to_owned(), true));
-    let words = lab.model.first_group().describe_commit_wait();
+    let words = lab.model.first_group().describe_commit_wait().text;
     assert!(
-        words.contains("p. There, a commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
+        words.contains("p. On p: A commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
         "{words}"
     );
     assert!(
@@ -445,10 +445,11 @@ fn standbys_follow_where_there_are_any() {
         lab.model
             .first_group()
             .describe_rule()
+            .text
             .contains("Standbys follow later")
     );
     lab.observe("p", primary_with_rule(""));
-    let words = lab.model.first_group().describe_rule();
+    let words = lab.model.first_group().describe_rule().text;
     assert!(
         words.contains("No standby is connected") && !words.contains("follow"),
         "{words}"
@@ -465,7 +466,7 @@ fn rule_status_names_its_server() {
         lab.last_message(),
         "the rule is off: commits return when p has flushed them"
     );
-    let words = lab.model.first_group().describe_rule();
+    let words = lab.model.first_group().describe_rule().text;
     assert!(
         words.starts_with("A commit returns when p has flushed it. Standbys follow later. If p dies and"),
         "{words}"
@@ -493,9 +494,9 @@ fn rule_status_names_its_server() {
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
     assert!(
-        lab.model.first_group().describe_rule().starts_with(words),
+        lab.model.first_group().describe_rule().text.starts_with(words),
         "{}",
-        lab.model.first_group().describe_rule()
+        lab.model.first_group().describe_rule().text
     );
 }
 
@@ -534,7 +535,7 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
     );
     let text = "Another connection to p is called s2 too, and PostgreSQL counts both.";
     assert!(lab.logged(text), "{}", lab.last_message());
-    let words = lab.model.first_group().describe_rule();
+    let words = lab.model.first_group().describe_rule().text;
     assert!(
         words.contains(text) && words.contains("any 1 of s1, s2, another s2"),
         "{words}"
@@ -543,7 +544,7 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
     assert_eq!(lab.needs(), ("another s2".to_owned(), false));
     lab.command("target s1");
     assert!(
-        !lab.model.first_group().describe_rule().contains(text),
+        !lab.model.first_group().describe_rule().text.contains(text),
         "s1 has no such connection"
     );
 }
@@ -573,7 +574,7 @@ fn commits_of_a_frozen_primary_may_continue_elsewhere() {
     let mut lab = Lab::live(2);
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or a standby is promoted.";
-    assert_eq!(lab.model.first_group().describe_rule(), words);
+    assert_eq!(lab.model.first_group().describe_rule().text, words);
 }
 
 /// No heartbeat comes from or through a frozen node, so its absence starts no countdown.

@@ -441,7 +441,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     harness.until_psql("p", rows, "2").await;
     let text = "Another connection to p is called s1 too, and PostgreSQL counts both.";
     harness
-        .until_true("the words", |m| m.describe_rule().contains(text))
+        .until_true("the words", |m| m.describe_rule().text.contains(text))
         .await;
     for standby in ["s1", "s2"] {
         harness.command(&format!("freeze {standby}")).await;
@@ -460,7 +460,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     assert_eq!(guaranteed(harness.model()), before);
 
     // Commits return, and they aren't reported as blocked.
-    let words = harness.model().describe_rule();
+    let words = harness.model().describe_rule().text;
     assert!(
         words.contains("any 1 of s1, another s1, s2") && !words.contains("None answers"),
         "{words}"
@@ -470,7 +470,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     receiver.kill().await.unwrap();
     harness
         .until_true("commits to wait", |m| {
-            m.describe_rule().contains("None answers: commits wait.")
+            m.describe_rule().text.contains("None answers: commits wait.")
         })
         .await;
     harness.command("heal").await;
@@ -491,7 +491,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     harness.until_psql("p", rows, "1").await;
     let text = "A connection to p is called s1 and isn't the standby s1, but PostgreSQL counts it.";
     harness
-        .until_true("the words", |m| m.describe_rule().contains(text))
+        .until_true("the words", |m| m.describe_rule().text.contains(text))
         .await;
     assert_eq!(
         harness.model().standby_status(s1(harness.model())).link,
@@ -552,9 +552,9 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
             .until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40)
             .await;
         assert!(
-            harness.model().describe_rule().starts_with(words),
+            harness.model().describe_rule().text.starts_with(words),
             "{}",
-            harness.model().describe_rule()
+            harness.model().describe_rule().text
         );
 
         assert_eq!(
@@ -572,7 +572,9 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
     harness.until_psql("p", waits, "t").await;
     harness
         .until_true("the words", |m| {
-            m.describe_rule().contains("recv replays nothing, so commits wait.")
+            m.describe_rule()
+                .text
+                .contains("recv replays nothing, so commits wait.")
         })
         .await;
     let replays = "SELECT replay_lsn IS NULL FROM pg_stat_replication WHERE application_name = 'recv'";

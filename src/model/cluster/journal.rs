@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::{ExactStep, Stamp};
 
 mod kind;
@@ -58,22 +59,34 @@ pub struct JournalEntry {
     pub actor: Actor,
     pub kind: EntryKind,
     pub tone: Tone,
-    /// One sentence. It is only shown.
+    /// What happened, in words. It is only shown.
     pub text: String,
+    /// The sentences of `text` that a lesson may hide.
+    pub spoilers: Vec<(Spoiler, String)>,
     /// The exact SQL, file lines or engine calls behind it.
     pub steps: Vec<ExactStep>,
 }
 
 impl JournalEntry {
     /// An entry of the lab itself, without steps. It gets its time when it is written.
-    pub fn new(kind: EntryKind, tone: Tone, text: impl Into<String>) -> Self {
+    pub fn new(kind: EntryKind, tone: Tone, text: impl Into<Sentences>) -> Self {
+        let Sentences { text, spoilers } = text.into();
         Self {
             at: Stamp(0),
             actor: Actor::Lab,
             kind,
             tone,
-            text: text.into(),
+            text,
+            spoilers,
             steps: Vec::new(),
+        }
+    }
+
+    /// Its text, with the sentences that a lesson may hide.
+    pub fn sentences(&self) -> Sentences {
+        Sentences {
+            text: self.text.clone(),
+            spoilers: self.spoilers.clone(),
         }
     }
 

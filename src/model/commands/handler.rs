@@ -7,6 +7,7 @@ use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::patroni::managed::ManagedCommand;
+use crate::vocabulary::sentences::Sentences;
 use crate::{Group, Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
@@ -70,6 +71,11 @@ pub trait CommandHandler {
     /// never shown as a success.
     fn describe_completion(&self, _model: Model, _ended: &Completed<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
+    }
+
+    /// What follows from the result, appended to that message. A lesson may hide some of these sentences.
+    fn describe_consequences(&self, _model: Model) -> Sentences {
+        Sentences::default()
     }
 }
 

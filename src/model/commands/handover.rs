@@ -117,7 +117,7 @@ impl CommandHandler for HandoverCommand {
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
-            (Self::Promote(n), OpOutput::Restore(_)) => restore::describe_copy_promotion(model, n, ended),
+            (Self::Promote(n), OpOutput::Restore(output)) => restore::describe_copy_promotion(model, n, output),
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
                 model.describe_promotion(n, *timeline, *fork, names)
             }

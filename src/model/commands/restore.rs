@@ -157,7 +157,10 @@ impl CommandHandler for RestoreCommand {
             (Self::Restore(RestoreRequest { node, .. }), RestoreOutput::Restored { reading, .. })
             | (Self::Count(node), RestoreOutput::Counted(reading)) => {
                 let restore = model.node(node).and_then(|node| model.restore_of(node));
-                restore.map(|restore| messages::describe_copy(model, restore, reading))
+                restore.map(|restore| {
+                    let (tone, sentences) = messages::describe_copy(model, restore, reading);
+                    (tone, sentences.join(". "))
+                })
             }
             _ => None,
         };
@@ -306,15 +309,14 @@ pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Co
     RestoreCommand::Count(name.clone()).on_success(model, ended);
 }
 
-pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Completed<'_>) -> (Tone, String) {
-    let timeline = model
-        .node(name)
-        .and_then(|node| model.restore_of(node)?.promoted_to)
-        .unwrap_or_default();
-    let (tone, counts) = RestoreCommand::Count(name.clone()).describe_completion(model, ended);
-    let counts = counts.split(". ").next().unwrap_or_default();
-    (
-        tone,
-        format!("{}; {counts}", messages::describe_promotion(name, timeline)),
-    )
+pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, output: &RestoreOutput) -> (Tone, String) {
+    let restore = model.node(name).and_then(|node| model.restore_of(node));
+    let timeline = restore.and_then(|restore| restore.promoted_to).unwrap_or_default();
+    let promotion = messages::describe_promotion(name, timeline);
+    let (Some(restore), RestoreOutput::Counted(reading)) = (restore, output) else {
+        return (Tone::Plain, promotion);
+    };
+
+    let (tone, sentences) = messages::describe_copy(model, restore, reading);
+    (tone, format!("{promotion}; {}", sentences[0]))
 }

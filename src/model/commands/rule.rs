@@ -8,6 +8,7 @@ use crate::cluster::network::links::LinkEnd;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::require_primary;
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::vocabulary::sentences::Sentences;
 use crate::vocabulary::terms::SyncState;
 use crate::vocabulary::text::count_with_noun;
 use crate::{Model, ModelMut, NodeName, Op, OpId};
@@ -55,9 +56,7 @@ impl CommandHandler for RuleCommand {
             0
         };
         match self {
-            Self::Sync(rule) if rule.is_on() => {
-                (Tone::Good, format!("the rule is in force. {}", model.describe_rule()))
-            }
+            Self::Sync(rule) if rule.is_on() => (Tone::Good, "the rule is in force.".to_owned()),
             Self::Sync(_) => {
                 let server = model.write_target_name().map_or("the primary", NodeName::as_str);
                 (
@@ -71,6 +70,13 @@ impl CommandHandler for RuleCommand {
             ),
             Self::Cancel => (Tone::Warn, describe_cancel(model, sessions)),
             Self::Terminate => (Tone::Warn, describe_terminate(sessions)),
+        }
+    }
+
+    fn describe_consequences(&self, model: Model) -> Sentences {
+        match self {
+            Self::Sync(rule) if rule.is_on() => model.describe_rule(),
+            Self::Sync(_) | Self::Cancel | Self::Terminate => Sentences::default(),
         }
     }
 }

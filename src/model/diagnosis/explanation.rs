@@ -251,7 +251,7 @@ impl<'a> Model<'a> {
                     name,
                     r#"psql -c "SELECT application_name, state, sync_state FROM pg_stat_replication""#,
                 )],
-                ..explained("synchronous-rule", self.describe_rule())
+                ..explained("synchronous-rule", self.describe_rule().text)
             },
             Cause::EtcdFault | Cause::Patroni => self.explain_patroni_problem(problem),
             Cause::Unknown => self.explain_unknown(problem),

@@ -87,7 +87,7 @@ impl<'a> LessonRunner<'a> {
     fn log_to_journal(&mut self, tone: Tone, text: impl Into<String>) {
         self.lab
             .shared
-            .add_entry(JournalEntry::new(EntryKind::Lesson, tone, text).by(Actor::Script));
+            .add_entry(JournalEntry::new(EntryKind::Lesson, tone, text.into()).by(Actor::Script));
     }
 
     fn play_until_blocked(&mut self) {

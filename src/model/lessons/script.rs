@@ -30,7 +30,7 @@ pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
 pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
-pub use question::{HiddenEntries, QuizQuestion, without_predictions};
+pub use question::{HiddenEntries, QuizQuestion};
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
 pub use typed::TranscriptEntry;

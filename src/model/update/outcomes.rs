@@ -12,6 +12,7 @@ use crate::diagnosis::reports as causes;
 use crate::lessons::script::Script;
 use crate::vocabulary::durations::format_seconds;
 use crate::vocabulary::error_report::ErrorReport;
+use crate::vocabulary::sentences::Sentences;
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
@@ -96,8 +97,9 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             }
 
             let (tone, sentence) = handler.describe_completion(model.view(), &ended);
+            let text = Sentences::from(sentence).then(handler.describe_consequences(model.view()));
             model.add_command_entry(
-                JournalEntry::new(EntryKind::CommandDone(command.clone()), tone, sentence)
+                JournalEntry::new(EntryKind::CommandDone(command.clone()), tone, text)
                     .with_steps(outcome.steps.clone()),
             );
             model.shared.journal.link_result(op.entry);

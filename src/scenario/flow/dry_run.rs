@@ -481,11 +481,10 @@ impl DryRun {
         self.unknown_replay.insert(name.clone());
         self.ever_frozen.insert(name.clone());
         self.modify_node(name, |node| {
-            *node = Node {
-                state: NodeState::Unknown,
-                is_restored: node.is_restored,
-                ..Node::new(name.clone(), None)
-            };
+            let is_restored = node.is_restored;
+            *node = Node::new(name.clone(), None);
+            node.state = NodeState::Unknown;
+            node.is_restored = is_restored;
         });
     }
 

@@ -86,7 +86,7 @@ fn entries_until_full<'a>(
         }
 
         let (text_width, _) = text_and_steps_widths(entry, inner.width, model);
-        let text = wrap_entry_text(&without_answer(model, &entry.text), text_width);
+        let text = wrap_entry_text(&without_answer(model, entry.sentences()), text_width);
         used += text.len();
         if used > usize::from(inner.height) && !fitting.is_empty() {
             break;

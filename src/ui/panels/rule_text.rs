@@ -37,7 +37,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         inner
     };
     let words = model.describe_commit_wait();
-    let wrapped = prose::wrap(&without_answer(model, &words), Style::new(), usize::from(inner.width));
+    let wrapped = prose::wrap(&without_answer(model, words), Style::new(), usize::from(inner.width));
     widgets::draw_scrolled_text(buf, inner, wrapped, view.scroll_offset(Panel::Words));
 }
 

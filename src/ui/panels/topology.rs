@@ -8,7 +8,7 @@ use ratatui::layout::Rect;
 use ratatui::text::Line;
 use replab_model::{Lab, NodeName};
 
-use crate::panels::topology::forks::describe_timeline_history;
+use crate::panels::topology::forks::fitting_fork_note;
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
 use crate::view::{Panel, View};
@@ -46,26 +46,28 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
 
     let tree = NodeTree::of(lab.first_group());
-    let history_width = widgets::max_corner_note_width(area).saturating_sub(prose::width(&count));
-    let header = describe_timeline_history(tree.model, history_width);
-    widgets::draw_top_corner_note(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
+    let count_width = prose::width(&count) + prose::width(" · ");
+    let history_width = widgets::max_corner_note_width(area).saturating_sub(count_width);
+    let (header, mut shown_forks) = match fitting_fork_note(tree.model, history_width) {
+        Some(note) => (format!("{} · {count}", note.text), note.forks),
+        None => (count, Vec::new()),
+    };
+    widgets::draw_top_corner_note(buf, area, Line::styled(header, view.theme.dim));
 
     match Drawing::of(&tree, inner) {
-        Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &header),
+        Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &shown_forks),
         Drawing::Side(boxes) => {
             // Its boxes have no line for where a timeline forked off, but the lower frame is free.
-            let below = if header.is_empty() {
-                describe_timeline_history(tree.model, usize::from(inner.width) - 3)
-            } else {
-                String::new()
-            };
-            if let Some(text) = below.strip_suffix(" · ") {
-                widgets::draw_bottom_corner_note(buf, area, Line::styled(text, view.theme.dim));
+            if shown_forks.is_empty()
+                && let Some(note) = fitting_fork_note(tree.model, usize::from(inner.width) - 6)
+            {
+                widgets::draw_bottom_corner_note(buf, area, Line::styled(note.text, view.theme.dim));
+                shown_forks = note.forks;
             }
 
-            side::render(buf, inner, &tree, &boxes, view, &(header + &below));
+            side::render(buf, inner, &tree, &boxes, view, &shown_forks);
         }
-        Drawing::List => list::render(buf, inner, &tree, view, &header),
+        Drawing::List => list::render(buf, inner, &tree, view, &shown_forks),
     }
 }
 

@@ -30,9 +30,11 @@ pub(crate) fn commits_per_second(model: Model) -> f64 {
     pulse.commits as f64 * 1e6 / pulse.interval_us as f64
 }
 
+pub(crate) const RATE_UNIT: &str = " writes/s";
+
 /// "120 writes/s"
 pub(crate) fn describe_rate(model: Model) -> String {
-    metrics::format_rate(commits_per_second(model)).replacen("/s", " writes/s", 1)
+    metrics::format_rate(commits_per_second(model)).replacen("/s", RATE_UNIT, 1)
 }
 
 pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
@@ -159,7 +161,8 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
     };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
     if rows(cells.len()) > available_rows {
-        cells.retain(|(word, n, _)| *n > 0 || *word == "tried");
+        let outcomes = cells.split_off(1);
+        cells.extend(outcomes.into_iter().filter(|(_, count, _)| *count > 0));
     }
 
     let width = area.width / across;

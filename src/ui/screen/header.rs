@@ -267,7 +267,7 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
     }
 
     Some(StatusMessage {
-        text: without_answer(model, &last.text).into_owned(),
+        text: without_answer(model, last.sentences()),
         style: tone(&view.theme, last.tone),
         must_be_whole,
     })

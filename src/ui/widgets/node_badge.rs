@@ -7,6 +7,11 @@ use replab_model::{Fault, LabStage, Model, Node};
 
 use crate::theme::Theme;
 
+// The words that a drawing may leave out, because the glyph or the sync state already shows them.
+pub(crate) const PRIMARY: &str = "primary";
+pub(crate) const STANDBY: &str = "standby";
+pub(crate) const LAST_KNOWN: &str = "last known";
+
 pub(crate) struct NodeBadge {
     /// One column wide.
     pub glyph: &'static str,
@@ -21,7 +26,7 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
         NodeState::Frozen => badge("❄", "frozen", theme.warn),
         NodeState::Exited(_) if node.phase.is_none() => badge("✖", "down", theme.bad),
         NodeState::Unknown => badge("?", "unknown", theme.dim),
-        _ if model.shared.engine_down.is_some() => badge("?", "last known", theme.dim),
+        _ if model.shared.engine_down.is_some() => badge("?", LAST_KNOWN, theme.dim),
         NodeState::Created if is_empty(model, node) => badge("○", "empty", theme.dim),
         NodeState::Running if model.is_starting(node) => badge("◌", "starting", theme.dim),
         NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => badge("▲", "no answer", theme.bad),
@@ -30,12 +35,12 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
             Some(s) if node.is_restored && s.role == Role::Primary => badge("◈", "restored", theme.info),
             Some(s) if node.is_restored && s.replay_paused => badge("◈", "at target", theme.info),
             Some(_) if node.is_restored => badge("◈", "restoring", theme.dim),
-            Some(s) if s.role == Role::Primary => badge("◆", "primary", theme.primary),
+            Some(s) if s.role == Role::Primary => badge("◆", PRIMARY, theme.primary),
             Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => badge("◇", "no replay", theme.bad),
             Some(_) if node.is_at_recovery_target() => badge("◇", "at target", theme.warn),
             Some(s) if s.replay_paused => badge("◇", "paused", theme.warn),
             Some(s) if s.apply_delay_ms().is_some() => badge("◇", "delayed", theme.standby),
-            Some(_) => badge("◇", "standby", theme.standby),
+            Some(_) => badge("◇", STANDBY, theme.standby),
         },
     }
 }

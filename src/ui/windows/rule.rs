@@ -155,7 +155,7 @@ impl RuleWindow {
         widgets::lines(
             buf,
             widgets::skip_top_rows(rest, 1),
-            prose::wrap(&model.explain_rule(&rule), Style::new(), width),
+            prose::wrap(&model.explain_rule(&rule).text, Style::new(), width),
         );
     }
 }

@@ -20,7 +20,7 @@ fn a_rule_that_names_the_primary_counts_without_it() {
     assert!(!lab.logged("never connects") && !lab.logged("no standby is called p"));
     let lab = with_rule("ANY 1 (p, s1, s2)");
     assert_eq!(
-        lab.model.first_group().describe_rule(),
+        lab.model.first_group().describe_rule().text,
         "A commit returns when any 1 of s1, s2 has flushed it. If 2 standbys fail, commits wait. The rule \
          names p too. A server is not its own standby, so p never counts."
     );
@@ -29,6 +29,7 @@ fn a_rule_that_names_the_primary_counts_without_it() {
         lab.model
             .first_group()
             .describe_rule()
+            .text
             .starts_with("The rule asks for 1 standby but lists none: no commit can ever return.")
     );
 }
@@ -165,9 +166,9 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
     let text = "Another connection to p is called S1 too, and PostgreSQL counts both. Which of them confirmed a commit isn't known. The \
                 rule doesn't guarantee such commits.";
     assert!(
-        lab.model.first_group().describe_rule().ends_with(text),
+        lab.model.first_group().describe_rule().text.ends_with(text),
         "{}",
-        lab.model.first_group().describe_rule()
+        lab.model.first_group().describe_rule().text
     );
     assert_eq!(guaranteed_between(&mut lab, [three(), both()], 21), 0, "and went");
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
@@ -224,7 +225,7 @@ fn matching_name_alone_does_not_identify_the_standby() {
             LinkStatus::Disconnected,
             "{slots:?}"
         );
-        let words = lab.model.first_group().describe_rule();
+        let words = lab.model.first_group().describe_rule().text;
         assert!(
             words.contains("A connection to p is called s1 and isn't the standby s1, but PostgreSQL counts it."),
             "{words}"
@@ -301,7 +302,11 @@ fn all_frozen(rule: &str, senders: &[(&str, i32, &str)]) -> Lab {
 /// The reported commit status: its text, the standbys needed, and whether commits are blocked.
 fn commit_status(lab: &Lab) -> (String, String, bool) {
     let needs = lab.model.first_group().required_standbys();
-    (lab.model.first_group().describe_rule(), needs.describe(), needs.blocked)
+    (
+        lab.model.first_group().describe_rule().text,
+        needs.describe(),
+        needs.blocked,
+    )
 }
 
 /// PostgreSQL counts connections: a namesake's confirmation releases commits even if the standby is silent.
@@ -584,9 +589,13 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
     );
 
     assert!(
-        !lab.model.first_group().describe_rule().contains("isn't the standby s2"),
+        !lab.model
+            .first_group()
+            .describe_rule()
+            .text
+            .contains("isn't the standby s2"),
         "{}",
-        lab.model.first_group().describe_rule()
+        lab.model.first_group().describe_rule().text
     );
 }
 

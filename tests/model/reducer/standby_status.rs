@@ -182,7 +182,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
     assert!(
         matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { ms, .. } if ms >= 3_000)
     );
-    assert!(lab.model.first_group().describe_rule().contains("p is down"));
+    assert!(lab.model.first_group().describe_rule().text.contains("p is down"));
     assert!(!lab.logged("has not answered"), "the standbys are well");
 
     // s1 was connected and knows that it isn't any more; s2 still takes itself to be.

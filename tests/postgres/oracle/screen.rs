@@ -89,7 +89,7 @@ impl Screen {
         Self {
             nodes: model.nodes.iter().map(|n| node(model, n)).collect(),
             rule: server.clone().zip(model.write_target_rule_text().map(str::to_owned)),
-            words: model.describe_rule(),
+            words: model.describe_rule().text,
             waits: server.map_or_else(Vec::new, |server| waits(model, &server)),
             sessions: model.shared.sessions.iter().map(|(name, s)| session(name, s)).collect(),
         }

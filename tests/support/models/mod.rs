@@ -270,6 +270,7 @@ pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps
 pub fn log_kind(model: &mut Lab, when: f64, who: Actor, kind: EntryKind, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
     model.shared.journal.add(JournalEntry {
+        spoilers: Vec::new(),
         at: at(when),
         actor: who,
         kind,
@@ -439,11 +440,10 @@ pub fn busy() -> Lab {
     s2.senders = vec![sender("s3", "async", [0; 4])];
     node(&mut model, "s2").paused_by_user = true;
     node(&mut model, "s3").upstream = Some(name("s2"));
-    model.groups[0].nodes.push(Node {
-        phase: Some("pg_basebackup 40%".into()),
-        state: NodeState::Running,
-        ..Node::new(name("s4"), Some(name("p")))
-    });
+    let mut s4 = Node::new(name("s4"), Some(name("p")));
+    s4.phase = Some("pg_basebackup 40%".into());
+    s4.state = NodeState::Running;
+    model.groups[0].nodes.push(s4);
     let command = Some("add s4".parse().unwrap());
     model
         .shared
@@ -517,11 +517,9 @@ pub fn isolated() -> Lab {
 pub fn slots() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
-    let s3 = Node {
-        history: Some(0),
-        sample: Some(sample(Role::Standby, WAL)),
-        ..Node::new(name("s3"), Some(name("p")))
-    };
+    let mut s3 = Node::new(name("s3"), Some(name("p")));
+    s3.history = Some(0);
+    s3.sample = Some(sample(Role::Standby, WAL));
     model.groups[0].nodes.push(s3);
     let slot = |name: &str, status: &str, kept: u64, safe: i64| SlotRow {
         name: name.into(),

@@ -91,7 +91,7 @@ pub struct Node {
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
     pub history: Option<usize>,
     /// Whether its log or its history has shown that it can't follow its upstream. Ask [`Group::has_diverged`].
-    pub was_seen_diverged: bool,
+    pub(crate) was_seen_diverged: bool,
     /// The setting that its log last reported as too low for replay, until that is fixed.
     pub shortfall: Option<Shortfall>,
     /// Whether the user paused replay, as far as the lab knows.

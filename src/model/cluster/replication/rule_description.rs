@@ -2,24 +2,17 @@
 //! about the rule itself.
 
 use crate::cluster::replication::sync_rule::{self, RuleContext, SyncRule};
+use crate::vocabulary::sentences::Sentences;
 use crate::vocabulary::text::joined;
 use crate::{Model, NodeName};
 
 impl Model<'_> {
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
-    pub fn describe_commit_wait(self) -> String {
+    pub fn describe_commit_wait(self) -> Sentences {
         let rule = self.describe_rule();
-        let Some(split) = self.describe_split_brain() else {
-            return rule;
-        };
-        let Some(serving) = self.write_target_name() else {
-            return rule;
-        };
-
-        match rule.strip_prefix("A commit") {
-            Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
-            Some(rest) => format!("{split} There, a commit{rest}"),
-            None => format!("{split} On {serving}: {rule}"),
+        match (self.describe_split_brain(), self.write_target_name()) {
+            (Some(split), Some(serving)) => Sentences::from(format!("{split} On {serving}:")).then(rule),
+            _ => rule,
         }
     }
 
@@ -39,14 +32,14 @@ impl Model<'_> {
     }
 
     /// The rule of the server that the clients write to, and what it means now, in plain words.
-    pub fn describe_rule(self) -> String {
+    pub fn describe_rule(self) -> Sentences {
         let Some(server) = self.write_target_node() else {
-            return "There is no primary.".to_owned();
+            return "There is no primary.".into();
         };
 
         let name = &server.name;
         let Some(rule) = server.sync_rule_text() else {
-            return format!("Nothing is known of {name} yet.");
+            return format!("Nothing is known of {name} yet.").into();
         };
 
         let others = if self.primary.as_ref() == Some(name) {
@@ -56,27 +49,25 @@ impl Model<'_> {
         };
 
         if server.is_down() {
-            format!("{name} is down: no commit returns until {name} is started {others}.")
+            format!("{name} is down: no commit returns until {name} is started {others}.").into()
         } else if server.is_frozen() {
             format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
+                .into()
         } else if !server.is_responding() {
             let seen = match rule {
                 "" => "At the last sample no rule was set.".to_owned(),
                 rule => format!("Last known rule: {rule}."),
             };
-            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
+            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}").into()
         } else if let Some(rule) = SyncRule::from_setting(rule) {
-            joined(
-                std::iter::once(self.explain_rule(&rule)).chain(self.describe_foreign_senders()),
-                " ",
-            )
+            self.explain_rule(&rule).then(self.describe_foreign_senders().join(" "))
         } else {
-            "The lab can't explain this rule.".to_owned()
+            "The lab can't explain this rule.".into()
         }
     }
 
     /// What a rule would mean now on the server that the clients write to.
-    pub fn explain_rule(self, rule: &SyncRule) -> String {
+    pub fn explain_rule(self, rule: &SyncRule) -> Sentences {
         let server = self.write_target_name().map_or("", NodeName::as_str);
         let effective = self.effective_rule(rule);
         let sync_candidates = self.sync_candidates(rule);
@@ -102,8 +93,9 @@ impl Model<'_> {
 
         let mut text = sync_rule::explain(&effective, &context);
         if effective.names().len() < rule.names().len() {
-            text +=
-                &format!(" The rule names {server} too. A server is not its own standby, so {server} never counts.");
+            text = text.then(format!(
+                "The rule names {server} too. A server is not its own standby, so {server} never counts."
+            ));
         }
         text
     }

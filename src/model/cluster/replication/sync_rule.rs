@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 mod words;
 
-pub use words::{CandidateState, RuleContext, SyncCandidate, UNKNOWN_STANDBY, explain};
+pub use words::{CandidateState, RuleContext, SyncCandidate, explain};
 
 /// Which standbys a commit waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

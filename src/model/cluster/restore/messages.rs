@@ -35,8 +35,8 @@ pub fn describe_promotion(name: &NodeName, timeline: u32) -> String {
     )
 }
 
-/// The result of a restore: the counts of writes first, then where recovery stopped, then what to do next.
-pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> (Tone, String) {
+/// The result of a restore, as sentences without full stops: the counts of writes first, then where recovery stopped, then what to do next.
+pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> (Tone, Vec<String>) {
     let name = &restore.node;
     let (mut tone, counts) = match (&restore.writes, &reading.rows) {
         (Some(writes), _) if writes.missing > 0 => {
@@ -104,7 +104,7 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
         sentences.push(format!("It can be read now; `promote {name}` ends recovery"));
     }
 
-    (tone, sentences.join(". "))
+    (tone, sentences)
 }
 
 fn describe_stop(restore: &Restore) -> String {

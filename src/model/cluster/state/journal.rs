@@ -2,11 +2,12 @@
 
 use crate::cluster::command::{Command, CommandScope};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
+use crate::vocabulary::sentences::Sentences;
 use crate::{ModelMut, Shared};
 
 impl Shared {
     /// Writes a message of the lab that is about no particular group.
-    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<String>) {
+    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<Sentences>) {
         self.add_entry(JournalEntry::new(kind, tone, text));
     }
 
@@ -18,7 +19,7 @@ impl Shared {
 
 impl ModelMut<'_> {
     /// Writes a message of the lab about this group.
-    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<String>) {
+    pub(crate) fn log(&mut self, kind: EntryKind, tone: Tone, text: impl Into<Sentences>) {
         self.add_entry(JournalEntry::new(kind, tone, text));
     }
 

@@ -124,15 +124,6 @@ impl Script {
     }
 }
 
-/// Removes the sentences that predict what would happen, since a question asks for that.
-pub fn without_predictions(text: &str) -> String {
-    text.split_inclusive(". ")
-        .filter(|sentence| !sentence.starts_with("If "))
-        .collect::<String>()
-        .trim_end()
-        .to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,15 +144,6 @@ mod tests {
             }
             .nearest_visible_entry(1),
             2
-        );
-    }
-
-    #[test]
-    fn predictions_start_with_if() {
-        let text = "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.";
-        assert_eq!(
-            without_predictions(text),
-            "A commit returns only after s1 has flushed it."
         );
     }
 }

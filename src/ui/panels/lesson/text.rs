@@ -1,24 +1,19 @@
 //! What the lesson says now, in markdown.
 
-use std::borrow::Cow;
-
 use replab_model::Model;
-use replab_model::cluster::replication::sync_rule::UNKNOWN_STANDBY;
-use replab_model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
+use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
+use replab_model::vocabulary::sentences::{Sentences, Spoiler};
 
-/// One of the lab's sentences, without what would give away a lesson's answer. While the lesson asks a question, it
+/// A text of the lab, without what would give away a lesson's answer. While the lesson asks a question, it
 /// doesn't say what will happen next. While the cause of an incident is to be found, and no hint was taken, it doesn't
 /// name that cause.
-pub(crate) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
+pub(crate) fn without_answer(model: Model, sentences: Sentences) -> String {
     match &model.shared.script {
-        Some(script) if script.is_awaiting_answer() => without_predictions(text).into(),
+        Some(script) if script.is_awaiting_answer() => sentences.without(Spoiler::Prediction),
         Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
-            let sentences = text
-                .split_inclusive(". ")
-                .filter(|sentence| !sentence.starts_with(UNKNOWN_STANDBY));
-            sentences.collect::<String>().trim_end().to_owned().into()
+            sentences.without(Spoiler::Cause)
         }
-        _ => text.into(),
+        _ => sentences.text,
     }
 }
 

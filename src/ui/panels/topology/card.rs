@@ -16,7 +16,7 @@ use crate::widgets::spinner_frame;
 /// A node's state with its `sync_state`, and a shorter form: "sync standby" and "sync", or "frozen, sync" and "frozen".
 pub(super) fn state_words(word: &str, sync: Option<&str>) -> [String; 2] {
     match sync {
-        Some(sync) if word == "standby" => [format!("{sync} {word}"), sync.to_owned()],
+        Some(sync) if word == node_badge::STANDBY => [format!("{sync} {word}"), sync.to_owned()],
         Some(sync) => [format!("{word}, {sync}"), word.to_owned()],
         None => [word.to_owned(), word.to_owned()],
     }
@@ -24,7 +24,9 @@ pub(super) fn state_words(word: &str, sync: Option<&str>) -> [String; 2] {
 
 /// What every drawing shows of a node.
 pub(super) struct NodeCard {
+    /// With its region, if it has one.
     pub name: String,
+    pub short_name: String,
     pub badge: NodeBadge,
     /// "sync" or "quorum" for a synchronous standby.
     pub sync: Option<&'static str>,
@@ -88,6 +90,7 @@ impl NodeCard {
 
         Self {
             name: format!("{}{region_suffix}", node.name),
+            short_name: node.name.to_string(),
             badge: node_badge::badge_for_node(model, node, theme),
             sync: tree.sync_word(branch_index),
             lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),

@@ -6,12 +6,21 @@ use replab_model::{Model, Node};
 
 use crate::text::prose;
 
-/// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · ". Where two histories parted, a
-/// comma separates them.
-pub(super) fn describe_timeline_history(model: Model, width: usize) -> String {
-    let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
-    let texts = (0..forks.len()).map(|first| format!("tl {} · ", describe_forks(model, &forks[first..])));
-    prose::first_fitting(texts, width).unwrap_or_default()
+/// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060". Where two histories parted, a comma
+/// separates them.
+pub(super) struct ForkNote<'a> {
+    pub text: String,
+    pub forks: Vec<&'a Timeline>,
+}
+
+/// None if no timeline has forked off, or not even the last one fits.
+pub(super) fn fitting_fork_note(model: Model<'_>, width: usize) -> Option<ForkNote<'_>> {
+    let forks: Vec<&Timeline> = model.group.timelines.iter().filter(|t| t.parent.is_some()).collect();
+    let mut notes = (0..forks.len()).map(|first| ForkNote {
+        text: format!("tl {}", describe_forks(model, &forks[first..])),
+        forks: forks[first..].to_vec(),
+    });
+    notes.find(|note| prose::width(&note.text) <= width)
 }
 
 fn describe_forks(model: Model, forks: &[&Timeline]) -> String {
@@ -50,8 +59,8 @@ fn timeline_name(model: Model, timeline: &Timeline) -> String {
     }
 }
 
-/// Where the timeline that this primary started forked off, unless the panel's header shows it.
-pub(super) fn describe_node_fork(model: Model, node: &Node, header: &str) -> Option<String> {
+/// Where the timeline that this primary started forked off, unless it is among those that the panel's frame shows.
+pub(super) fn describe_node_fork(model: Model, node: &Node, shown: &[&Timeline]) -> Option<String> {
     let timeline = node.sample.as_ref().filter(|s| s.role == Role::Primary)?.timeline;
     let started = model
         .timelines
@@ -60,6 +69,5 @@ pub(super) fn describe_node_fork(model: Model, node: &Node, header: &str) -> Opt
         .find(|t| t.id == timeline && t.node == node.name)?;
     let fork = format!("fork {}", started.fork?);
 
-    let is_in_header = header.contains(&format!("→{} at ", timeline_name(model, started)));
-    if is_in_header { None } else { Some(fork) }
+    if shown.contains(&started) { None } else { Some(fork) }
 }

@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::widgets::Widget;
 use replab_model::Stamp;
+use replab_model::cluster::failover::handover::Timeline;
 
 use crate::panels::topology::card::NodeCard;
 use crate::panels::topology::forks::describe_node_fork;
@@ -94,7 +95,14 @@ fn assign_box_centres(
     middles[branch_index]
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], view: &View, header: &str) {
+pub(super) fn render(
+    buf: &mut Buffer,
+    area: Rect,
+    tree: &NodeTree,
+    boxes: &[Rect],
+    view: &View,
+    shown_forks: &[&Timeline],
+) {
     let theme = &view.theme;
     for at in 0..boxes.len() {
         draw_standby_links(buf, area, tree, boxes, at, theme);
@@ -104,7 +112,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
         let card = NodeCard::of(tree, at, theme);
         draw_box(buf, *rect, &card, tree.is_selected(at, view), theme);
         draw_clients(buf, area, tree, boxes, at, theme);
-        if let Some(fork) = describe_node_fork(tree.model, tree.node(at), header) {
+        if let Some(fork) = describe_node_fork(tree.model, tree.node(at), shown_forks) {
             draw_text_on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
         }
     }

@@ -4,6 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::Span;
+use replab_model::cluster::failover::handover::Timeline;
 
 use crate::panels::topology::card::{NodeCard, state_words};
 use crate::panels::topology::forks::describe_node_fork;
@@ -13,6 +14,7 @@ use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets;
+use crate::widgets::node_badge;
 
 /// The lines of each node that is shown, by its index in the tree. The selected one is among them.
 pub(super) fn layout(tree: &NodeTree, area: Rect, view: &View) -> Vec<(usize, Rect)> {
@@ -29,7 +31,7 @@ pub(super) fn layout(tree: &NodeTree, area: Rect, view: &View) -> Vec<(usize, Re
     (first..nodes).zip(areas).collect()
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View, header: &str) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View, shown_forks: &[&Timeline]) {
     let theme = &view.theme;
     for (at, rect) in layout(tree, area, view) {
         let card = NodeCard::of(tree, at, theme);
@@ -52,7 +54,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
         if rect.height > 1 {
             // Where the frame can't fit the timelines, each primary shows where its own forked off.
             let with_fork =
-                describe_node_fork(tree.model, tree.node(at), header).map(|fork| join_non_empty(&[&note, &fork]));
+                describe_node_fork(tree.model, tree.node(at), shown_forks).map(|fork| join_non_empty(&[&note, &fork]));
             let note = prose::first_fitting(with_fork, available).unwrap_or(note);
             let below = if tree.child_indices(at).next().is_some() {
                 "┃ "
@@ -155,7 +157,11 @@ fn upstream_arrow_spans(tree: &NodeTree, branch_index: usize, theme: &Theme) -> 
 
 fn node_heading_spans(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
     let [long, short] = state_words(card.badge.word, card.sync);
-    let state = if card.badge.word == "standby" { short } else { long };
+    let state = if card.badge.word == node_badge::STANDBY {
+        short
+    } else {
+        long
+    };
     let mut spans = vec![span!(card.badge.style; "{} {} {state} ", card.badge.glyph, card.name)];
 
     // In a single short line, the note matters more than the position.

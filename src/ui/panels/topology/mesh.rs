@@ -262,7 +262,7 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
             height: group_area.incoming.y.saturating_sub(group_area.area.y),
             ..group_area.area
         };
-        graph::render(buf, area, &tree, &group_area.boxes, view, "");
+        graph::render(buf, area, &tree, &group_area.boxes, view, &[]);
         widgets::lines(
             buf,
             group_area.incoming,
@@ -271,7 +271,7 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
         return;
     }
 
-    list::render(buf, group_area.area, &tree, view, "");
+    list::render(buf, group_area.area, &tree, view, &[]);
 
     // Indented like the second line of a node, where it has a line of its own.
     let indent = if group_area.incoming.x == group_area.area.x {

@@ -100,7 +100,7 @@ fn draw_node_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, branch_index: u
 pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, view: &View) {
     for (model, rect) in lab.iter().zip(boxes) {
         let tree = NodeTree::of(model);
-        side::draw_box(buf, &tree, &[*rect], 0, view, "");
+        side::draw_box(buf, &tree, &[*rect], 0, view, &[]);
         for (at, line) in node_areas(*rect, model).into_iter().enumerate().skip(1) {
             draw_node_line(buf, line, &tree, at, view);
         }

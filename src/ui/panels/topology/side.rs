@@ -7,12 +7,14 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
+use replab_model::cluster::failover::handover::Timeline;
 
 use crate::panels::topology::card::{NodeCard, state_words};
 use crate::panels::topology::forks::describe_node_fork;
 use crate::panels::topology::graph;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
+use crate::panels::writes;
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::View;
@@ -100,9 +102,16 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     Some(boxes)
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], view: &View, header: &str) {
+pub(super) fn render(
+    buf: &mut Buffer,
+    area: Rect,
+    tree: &NodeTree,
+    boxes: &[Rect],
+    view: &View,
+    shown_forks: &[&Timeline],
+) {
     for at in 0..boxes.len() {
-        draw_box(buf, tree, boxes, at, view, header);
+        draw_box(buf, tree, boxes, at, view, shown_forks);
     }
 
     for (at, branch) in tree.branches.iter().enumerate() {
@@ -167,13 +176,13 @@ pub(super) fn draw_box(
     boxes: &[Rect],
     branch_index: usize,
     view: &View,
-    header: &str,
+    shown_forks: &[&Timeline],
 ) {
     let theme = &view.theme;
     let rect = boxes[branch_index];
     let selected = tree.is_selected(branch_index, view);
     let mut card = NodeCard::of(tree, branch_index, theme);
-    if let Some(fork) = describe_node_fork(tree.model, tree.node(branch_index), header) {
+    if let Some(fork) = describe_node_fork(tree.model, tree.node(branch_index), shown_forks) {
         card.note = if card.note.is_empty() {
             fork
         } else {
@@ -246,7 +255,7 @@ pub(super) fn draw_box(
 /// alone.
 fn box_title(card: &NodeCard, max_width: usize) -> (String, bool) {
     let node_badge::NodeBadge { glyph, word, .. } = card.badge;
-    let name = card.name.split(" (").next().unwrap_or_default();
+    let name = &card.short_name;
     let states = state_words(word, card.sync);
     let with_state = [&card.name, name]
         .into_iter()
@@ -256,7 +265,7 @@ fn box_title(card: &NodeCard, max_width: usize) -> (String, bool) {
         Some(text) => (text, true),
         None => (
             prose::clip(&format!("{glyph} {name}"), max_width),
-            matches!(word, "primary" | "standby" | "last known"),
+            matches!(word, node_badge::PRIMARY | node_badge::STANDBY | node_badge::LAST_KNOWN),
         ),
     }
 }
@@ -301,7 +310,7 @@ fn wrap_note(note: &str, max_width: usize, max_lines: usize) -> Vec<String> {
             .collect::<Vec<_>>()
     };
     let parts: Vec<&str> = note.split(", ").collect();
-    let short = note.replace(" writes/s", "/s");
+    let short = note.replace(writes::RATE_UNIT, "/s");
 
     // Of "can't follow: forked", this is "can't follow".
     let first = parts[0].split([':', '·']).next().unwrap_or_default().trim_end();

@@ -5,6 +5,7 @@ use crate::cluster::command::Command;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::wording;
+use crate::vocabulary::sentences::Sentences;
 use crate::{ModelMut, NodeName};
 
 /// Reports a synchronous rule that no command has set.
@@ -28,19 +29,17 @@ pub(super) fn report_rule_change(model: &mut ModelMut, name: &NodeName, previous
     }
 
     let text = match rule.trim() {
-        "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
+        "" => format!("the rule on {name} is off now: commits return when {name} has flushed them").into(),
         rule if model.write_target_name() == Some(name) => {
             let renamed = view.standbys_of(name).filter(|n| !n.connects_as(n.name.as_str()));
             let aliases: Vec<String> = renamed
-                .map(|n| format!(" The standby {} connects as {}.", n.name, n.application_name()))
+                .map(|n| format!("The standby {} connects as {}.", n.name, n.application_name()))
                 .collect();
-            format!(
-                "the rule on {name} is {rule} now. {}{}",
-                view.describe_rule(),
-                aliases.concat()
-            )
+            Sentences::from(format!("the rule on {name} is {rule} now."))
+                .then(view.describe_rule())
+                .then(aliases.join(" "))
         }
-        rule => format!("the rule on {name} is {rule} now"),
+        rule => format!("the rule on {name} is {rule} now").into(),
     };
     model.log(EntryKind::RuleChanged(name.clone()), Tone::Plain, text);
 }

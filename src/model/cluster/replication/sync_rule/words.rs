@@ -1,6 +1,7 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
 use crate::cluster::replication::sync_rule::SyncRule;
+use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::vocabulary::terms::CommitLevel;
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 
@@ -49,7 +50,7 @@ pub struct RuleContext<'a> {
 }
 
 /// What a commit waits for under this rule now.
-pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
+pub fn explain(rule: &SyncRule, context: &RuleContext) -> Sentences {
     let RuleContext {
         server,
         level,
@@ -70,20 +71,21 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         } else {
             format!("when {server} has flushed it")
         };
-        return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}");
+        return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}")
+            .into();
     }
 
     if !rule.is_on() {
         let later = "these writes later: no commit waits for that.";
         let then = match others {
-            _ if followed => format!(
-                "Standbys follow later. If {server} dies and a standby is promoted, the writes it lacks are missing."
-            ),
-            [] => format!("No standby is connected: what is written now is on {server} alone."),
-            [one] => format!("No standby is connected. {one} gets {later}"),
-            [all @ .., last] => format!("No standby is connected. {} and {last} get {later}", all.join(", ")),
+            _ if followed => Sentences::from("Standbys follow later.").then(prediction(format!(
+                "If {server} dies and a standby is promoted, the writes it lacks are missing."
+            ))),
+            [] => format!("No standby is connected: what is written now is on {server} alone.").into(),
+            [one] => format!("No standby is connected. {one} gets {later}").into(),
+            [all @ .., last] => format!("No standby is connected. {} and {last} get {later}", all.join(", ")).into(),
         };
-        return format!("A commit returns when {server} has flushed it. {then}");
+        return Sentences::from(format!("A commit returns when {server} has flushed it.")).then(then);
     }
 
     let done = match level {
@@ -94,16 +96,16 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     let has_wildcard = rule.names().iter().any(|n| n == "*");
     let (following_others, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
     let mut text = match rule {
-        _ if all.is_empty() && !following_others.is_empty() => NO_SYNC_STANDBY.to_owned(),
+        _ if all.is_empty() && !following_others.is_empty() => NO_SYNC_STANDBY.into(),
         SyncRule::Any(k, _) => explain_any_rule(*k, &all, following_others.len(), done, has_wildcard),
         SyncRule::First(k, _) if has_wildcard => explain_first_wildcard(*k, &all, done, server),
         SyncRule::First(k, _) => explain_first_rule(*k, &all, following_others.len(), done, server),
-        SyncRule::Off => String::new(),
+        SyncRule::Off => Sentences::default(),
     };
 
     for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
-        text.push_str(&format!(
-            " {} is still catching up and doesn't count until it streams.",
+        text = text.then(format!(
+            "{} is still catching up and doesn't count until it streams.",
             behind.name
         ));
     }
@@ -114,20 +116,25 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         .map(|c| c.name.as_str())
         .collect();
     if !unknown_names.is_empty() {
-        text.push_str(&format!(" {UNKNOWN_STANDBY} {}.", unknown_names.join(" or ")));
+        let unknown = format!("No standby is called {}.", unknown_names.join(" or "));
+        text = text.then(Sentences::spoiler(Spoiler::Cause, unknown));
     }
     for (name, up) in following_others
         .iter()
         .filter_map(|c| Some((&c.name, c.follows.as_ref()?)))
     {
-        text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
+        text = text.then(format!(
+            "{name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count."
+        ));
     }
     text
 }
 
-/// How the sentence begins that says which names of the rule belong to no standby.
-pub const UNKNOWN_STANDBY: &str = "No standby is called";
 const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
+
+fn prediction(sentence: impl Into<String>) -> Sentences {
+    Sentences::spoiler(Spoiler::Prediction, sentence)
+}
 
 fn connected_candidates(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
     let counts = |s: &CandidateState| ![CandidateState::Disconnected, CandidateState::CatchingUp].contains(s);
@@ -175,20 +182,20 @@ fn has_or_have(count: u32) -> &'static str {
 fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &str, server: &str) -> Option<String> {
     let (name, state) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
     Some(match state {
-        CandidateState::Paused => format!(" Replay on {name} is paused{wait_phrase}."),
-        CandidateState::NoReplay => format!(" {name} replays nothing{wait_phrase}."),
+        CandidateState::Paused => format!("Replay on {name} is paused{wait_phrase}."),
+        CandidateState::NoReplay => format!("{name} replays nothing{wait_phrase}."),
         CandidateState::Healthy
         | CandidateState::Silent
         | CandidateState::CatchingUp
         | CandidateState::Disconnected => {
-            format!(" {name} is silent but still counts as connected{wait_phrase} until {server} gives up on it.")
+            format!("{name} is silent but still counts as connected{wait_phrase} until {server} gives up on it.")
         }
     })
 }
 
 /// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees
 /// no order.
-fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase: &str, server: &str) -> String {
+fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase: &str, server: &str) -> Sentences {
     let connected = connected_candidates(all);
     let who = match required {
         1 => "the first standby that connects".to_owned(),
@@ -199,7 +206,7 @@ fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase
         has_or_have(required)
     );
     if connected.len() < required as usize {
-        return format!("{lead} {}", describe_too_few_standbys(required, connected.len(), None));
+        return Sentences::from(lead).then(describe_too_few_standbys(required, connected.len(), None));
     }
 
     let list = joined(connected.iter().map(|(name, _)| name), ", ");
@@ -208,9 +215,11 @@ fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase
     } else {
         ": if it is one that counts, commits wait"
     };
-    let held = describe_commit_blockers(&connected, wait, server);
-    let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
-    format!("{lead} PostgreSQL chooses from {list}.{held}")
+    let text = Sentences::from(format!("{lead} PostgreSQL chooses from {list}."));
+    match describe_commit_blockers(&connected, wait, server) {
+        Some(held) => text.then(held),
+        None => text.then(prediction("If one that counts freezes, commits wait.")),
+    }
 }
 
 fn explain_first_rule(
@@ -219,29 +228,30 @@ fn explain_first_rule(
     following_others: usize,
     confirmed_phrase: &str,
     server: &str,
-) -> String {
+) -> Sentences {
     let connected = connected_candidates(all);
     if connected.len() < required as usize {
-        return describe_too_few_standbys(required, connected.len(), Some(all.len() + following_others));
+        return describe_too_few_standbys(required, connected.len(), Some(all.len() + following_others)).into();
     }
 
     let (sync, spare) = connected.split_at(required as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
-    let then = match (
-        spare.first(),
-        describe_commit_blockers(sync, ", so commits wait", server),
-    ) {
-        (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
+    let held = describe_commit_blockers(sync, ", so commits wait", server);
+    let then = match (spare.first(), &held) {
+        (Some((next, _)), Some(_)) => format!("disconnects, {next} takes over."),
         (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
-        (None, Some(held)) => format!("disconnects, commits wait.{held}"),
+        (None, Some(_)) => "disconnects, commits wait.".to_owned(),
         (None, None) => "disconnects or freezes, commits wait.".to_owned(),
     };
 
-    format!(
-        "A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}",
+    let lead = format!(
+        "A commit returns only after {list} {} {confirmed_phrase} it.",
         has_or_have(required)
-    )
+    );
+    Sentences::from(lead)
+        .then(prediction(format!("If {one} {then}")))
+        .then(held.unwrap_or_default())
 }
 
 /// `following_others` is how many listed standbys follow another server.
@@ -251,7 +261,7 @@ fn explain_any_rule(
     following_others: usize,
     confirmed_phrase: &str,
     has_wildcard: bool,
-) -> String {
+) -> Sentences {
     let healthy = all.iter().filter(|c| c.state == Some(CandidateState::Healthy)).count();
     let names: Vec<&str> = all.iter().map(|c| c.name.as_str()).collect();
     let who = match names.join(", ") {
@@ -267,22 +277,23 @@ fn explain_any_rule(
         } else {
             Some(names.len() + following_others)
         };
-        return describe_too_few_standbys(required, healthy, listed);
+        return describe_too_few_standbys(required, healthy, listed).into();
     }
 
     let more = if healthy < names.len() { " more" } else { "" };
     let then = match (healthy.checked_sub(required as usize), &names[..]) {
-        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait."),
-        _ if healthy == 0 => "None answers: commits wait.".to_owned(),
-        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, required, "answer")),
-        (Some(0), _) => format!("If one{more} standby fails, commits wait."),
-        (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
+        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait.").into(),
+        _ if healthy == 0 => "None answers: commits wait.".into(),
+        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, required, "answer")).into(),
+        (Some(0), _) => prediction(format!("If one{more} standby fails, commits wait.")),
+        (Some(spare), _) => prediction(format!("If {}{more} standbys fail, commits wait.", spare + 1)),
     };
 
-    format!(
-        "A commit returns when {who} {} {confirmed_phrase} it. {then}",
+    let lead = format!(
+        "A commit returns when {who} {} {confirmed_phrase} it.",
         has_or_have(required)
-    )
+    );
+    Sentences::from(lead).then(then)
 }
 
 #[cfg(test)]
@@ -300,7 +311,7 @@ mod tests {
             others: &[],
         };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
-        assert_eq!(explain(&empty_rule, &context), text);
+        assert_eq!(explain(&empty_rule, &context).text, text);
     }
 
     #[test]
@@ -327,6 +338,7 @@ mod tests {
                     others: &[],
                 },
             )
+            .text
         };
         let apart = "s2 follows s1, not p. p does not see s2, so s2 does not count.";
         let text = "A commit returns when s1 has flushed it. If one standby fails, commits wait.";
@@ -556,6 +568,7 @@ mod tests {
                     others: &[],
                 },
             )
+            .text
         };
         for (rule, level, s1, s2, part) in CASES {
             let text = say(rule, level, *s1, *s2);
