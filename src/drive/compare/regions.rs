@@ -8,8 +8,8 @@ use replab_model::cluster::network::regions::Regions;
 use replab_model::cluster::nodes::topology::RegionName;
 use replab_model::cluster::work::comparison::ComparisonColumn;
 use replab_pg::control::Control;
+use replab_pg::polling::Polling;
 use replab_pg::sql::compare;
-use tokio::time::sleep;
 
 use crate::compare::load::{BenchClient, READ_BACK, WRITE, run_load};
 use crate::compare::{ComparisonRun, query_with_local_commit};
@@ -126,7 +126,8 @@ async fn measure_regions(comparing: &mut ComparisonRun<'_>, regions: &Regions, s
 async fn measure_write_arrival_ms(source: &RegionServer, targets: &[&RegionServer]) -> Result<Option<f64>> {
     let token = source.control.write_catch_up_token(&source.name).await?;
     let started = Instant::now();
-    while started.elapsed() < ARRIVAL_TIMEOUT {
+    let polling = Polling::new(ARRIVAL_TIMEOUT, ARRIVAL_POLL_INTERVAL);
+    loop {
         let checks = targets
             .iter()
             .map(|server| server.control.has_catch_up_token(&source.name, &token));
@@ -134,7 +135,8 @@ async fn measure_write_arrival_ms(source: &RegionServer, targets: &[&RegionServe
         if answers.contains(&Ok(true)) {
             return Ok(Some(started.elapsed().as_secs_f64() * 1e3));
         }
-        sleep(ARRIVAL_POLL_INTERVAL).await;
+        if !polling.retry().await {
+            return Ok(None);
+        }
     }
-    Ok(None)
 }

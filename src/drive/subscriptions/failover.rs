@@ -10,8 +10,8 @@ use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
 use replab_model::{Lsn, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{SYNC_SLOTS, Setting};
 use replab_pg::control::Control;
+use replab_pg::polling::Polling;
 use replab_pg::sql;
-use tokio::time::{Instant, sleep};
 
 use crate::polling::{POLL_INTERVAL, poll_until_true};
 use crate::subscriptions::publisher_conninfo;
@@ -102,15 +102,17 @@ pub fn spawn_slot_sync(lab: &Arc<Context>, primary: &NodeName) {
     let lab = Arc::clone(lab);
     let primary = primary.clone();
     tokio::spawn(async move {
-        let end = Instant::now() + SYNC_TIMEOUT;
+        let polling = Polling::new(SYNC_TIMEOUT, SYNC_POLL_INTERVAL);
         let mut goals = BTreeMap::new();
-        while Instant::now() < end && !lab.shutdown.is_cancelled() {
+        while !lab.shutdown.is_cancelled() {
             match poll_slot_sync_complete(&lab, &primary, &mut goals).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => tracing::debug!(%primary, %why, "its standbys have no copies of its slots yet"),
             }
-            sleep(SYNC_POLL_INTERVAL).await;
+            if !polling.retry().await {
+                return;
+            }
         }
     });
 }

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use replab_model::NodeName;
 use replab_model::cluster::nodes::sample::NodeState;
+use replab_pg::polling::Polling;
 use rustix::process::Signal;
 use tokio::process::{Child, Command};
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -147,17 +147,18 @@ impl ProcessNode {
 
     /// Waits until the server listens or has ended; false if it has ended.
     async fn wait_until_listening(&self, child: &mut Child) -> bool {
-        let started = Instant::now();
-        while started.elapsed() < LISTEN_TIMEOUT {
+        let polling = Polling::new(LISTEN_TIMEOUT, LISTEN_POLL);
+        loop {
             if tree::read_postmaster_pid(&self.dirs.data).is_some_and(|lock| lock.listens) {
                 return true;
             }
             if !matches!(child.try_wait(), Ok(None)) {
                 return false;
             }
-            sleep(LISTEN_POLL).await;
+            if !polling.retry().await {
+                return true;
+            }
         }
-        true
     }
 
     /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the
