@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use replab_model::cluster::command::action::Action;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, Msg};
 use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
 use replab_model::cluster::nodes::topology::{NodePlan, Topology};
@@ -11,7 +12,8 @@ use replab_report::{EXTENSIONS, Report};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
-use crate::support::simulated::{Lab, brought_up, name, sample};
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::{Lab, brought_up, journals, name, sample};
 
 /// a: p with s1. b: q with t1.
 fn two() -> Lab {
@@ -77,11 +79,10 @@ fn two_primaries_of_two_groups_are_no_split_brain() {
         );
     }
 
-    assert!(
-        !lab.logged("a primary too") && !lab.logged("another cluster"),
-        "{}",
-        lab.last_message()
-    );
+    for node in ["p", "q"] {
+        assert_eq!(lab.count(&EntryKind::SecondPrimary(name(node))), 0);
+        assert_eq!(lab.count(&EntryKind::OtherCluster(name(node))), 0);
+    }
     let primaries = groups(&lab).map(|model| model.primary.as_ref().unwrap().to_string());
     assert_eq!(primaries, ["p", "q"]);
 }
@@ -109,36 +110,25 @@ fn command_applies_to_the_group_of_its_node() {
     lab.state("q", NodeState::Exited(Some(137)));
     let [a, b] = groups(&lab);
     assert!(a.faults().is_empty() && b.faults().len() == 1);
-    assert!(
-        lab.logged("b: q is killed: no server of group b accepts writes until q is started or a standby is promoted")
-    );
+    assert!(lab.has(result_of("kill q"), Tone::Warn));
     let begun = lab.command("promote t1");
     assert!(
         matches!(&begun[..], [.., Effect::Run(_, Action::Promote(node))] if *node == name("t1")),
         "{begun:?}"
     );
     assert!(lab.command("cut p t1").is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "cut p t1: p and t1 are in different groups, and nothing links them"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("cut p t1"));
     assert!(lab.command("kill x").is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "kill x: there is no node x; the nodes are p, s1, q, t1"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("kill x"));
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn a_command_without_a_node_says_which_groups_there_are() {
     let mut lab = two();
-    for (left_out, choices) in [
-        ("sync off", "in which group? `sync off in a` or `sync off in b`"),
-        ("write 5", "in which group? `write 5 by a` or `write 5 by b`"),
-        ("failover", "in which group? `failover in a` or `failover in b`"),
-    ] {
+    for left_out in ["sync off", "write 5", "failover"] {
         assert!(lab.command(left_out).is_empty());
-        assert!(lab.last_message().ends_with(choices), "{}", lab.last_message());
+        assert_eq!(lab.last_kind(), refusal_of(left_out));
     }
 
     let begun = lab.command("sync first 1 (t1) in b");
@@ -151,10 +141,8 @@ fn a_command_without_a_node_says_which_groups_there_are() {
     lab.command("pause by b");
     assert_eq!(groups(&lab).map(|model| model.writer.plan.paused), [false, true]);
     lab.command("sync off in c");
-    assert_eq!(
-        lab.last_message(),
-        "sync off in c: there is no group c; the groups are a, b"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("sync off in c"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -162,10 +150,8 @@ fn single_group_lab_has_no_group_names() {
     let mut lab = Lab::opened(1, None, 0);
     lab.finish_startup();
     lab.command("write 5 by a");
-    assert_eq!(
-        lab.last_message(),
-        "write 5 by a: this lab has one group, and it has no name: leave `a` out"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("write 5 by a"));
+    assert_snapshot!(journals());
 }
 
 #[test]

@@ -11,10 +11,12 @@ mod your_turn;
 
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::command::action::Action;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::lessons::script::StepProgress;
 
+use crate::support::journal::HasJournal as _;
 use crate::support::lesson_lab::{Lab, name};
 
 fn rows(values: &[&str]) -> SqlResult {
@@ -265,11 +267,7 @@ fn lesson_stops_when_its_action_fails() {
     );
     assert_eq!(script.chapter_of(script.current_index()), Some((1, "First")));
     assert_eq!(script.passed_and_failed_counts(), (0, 1), "what failed counts");
-    let reported: Vec<String> = lab.model.shared.journal.entries().map(|e| e.text.clone()).collect();
-    assert_eq!(
-        reported.last().unwrap(),
-        "the lesson stops here, at step 3 of 5: the remaining texts would be wrong"
-    );
+    assert_eq!(lab.model.last_kind(), EntryKind::Lesson);
     let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
     assert_eq!(
         (notes.step, notes.state.as_str(), &notes.next, &notes.next_note),

@@ -4,6 +4,7 @@ use insta::assert_snapshot;
 use replab_model::Stamp;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::command::action::Action;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, Msg, OpOutput};
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::nodes::sample::{
@@ -19,7 +20,8 @@ use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use crate::screens::{picture, view};
-use crate::support::simulated::{Lab, name, sample, standby};
+use crate::support::journal::{HasJournal as _, accepted, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name, sample, standby};
 
 fn masters(count: usize, standbys: usize) -> Lab {
     let mut lab = Lab::of(Topology::with_primaries(count, standbys), None, 0);
@@ -111,7 +113,7 @@ fn command_waits_for_the_first_sample() {
     let mut lab = Lab::of(Topology::with_primaries(2, 0), None, 0);
     lab.finish_startup();
     assert!(lab.command("diff a b").is_empty());
-    assert!(!lab.logged("does not answer"), "no sample was taken yet");
+    assert_eq!(lab.count(&refusal_of("diff a b")), 0, "no sample was taken yet");
     sample_all(&mut lab, 100, 0);
     let in_progress: Vec<bool> = lab.model.shared.ops.values().map(|op| op.deferred).collect();
     assert_eq!(in_progress, [false], "it has begun");
@@ -128,9 +130,10 @@ fn lag_and_recovery_are_each_reported_once() {
     }
 
     assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
-    assert_eq!(lab.log_count("nothing that a writes reaches b any more"), 1);
+    assert_eq!(lab.tones(&EntryKind::Subscription), [Tone::Warn; 2]);
     sample_all(&mut lab, 100, 0);
-    assert_eq!(lab.last_message(), "b receives the changes from a again");
+    assert_eq!(lab.last_kind(), EntryKind::Subscription);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -145,7 +148,11 @@ fn conflict_is_refused_only_after_a_lasting_silence() {
 
         assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
         lab.command("conflict update-update a b");
-        assert_eq!(lab.logged("so no conflict would occur"), is_refused, "{late_samples}");
+        assert_eq!(
+            lab.has(refusal_of("conflict update-update a b"), Tone::Bad),
+            is_refused,
+            "{late_samples}"
+        );
         assert_eq!(lab.model.shared.ops.is_empty(), is_refused, "{late_samples}");
     }
 }
@@ -158,14 +165,15 @@ fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 3);
     assert_eq!(states(&lab), [SubscriptionState::Failing; 2]);
-    assert!(lab.logged("b can't apply a change of a (duplicate key value violates unique constraint"));
-    assert!(!lab.logged("a can't apply a change of b"), "its log may still say why");
-    lab.wait_ms(400);
     assert_eq!(
-        lab.last_message(),
-        "a can't apply a change of b: PostgreSQL keeps retrying, and no later change of b reaches a"
+        lab.tones(&EntryKind::Subscription),
+        [Tone::Bad],
+        "the log of a may still say why"
     );
+    lab.wait_ms(400);
+    assert_eq!(lab.last_kind(), EntryKind::Subscription);
     drawn("masters", &lab);
+    assert_snapshot!(journals());
 }
 
 fn drawn(label: &str, lab: &Lab) {
@@ -274,7 +282,7 @@ fn arrow_keys_go_from_group_to_group() {
 fn link_between_primaries_can_be_cut_and_healed() {
     let mut lab = masters(2, 1);
     lab.command_ok("cut a b");
-    assert!(lab.logged("the link between a and b is cut, silently: neither side is notified"));
+    assert!(lab.has(result_of("cut a b"), Tone::Warn));
     assert!(
         lab.model
             .shared
@@ -284,10 +292,8 @@ fn link_between_primaries_can_be_cut_and_healed() {
     lab.command_ok("heal b a");
     assert!(lab.model.shared.links.is_healthy());
     assert!(lab.command("cut a b1").is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "cut a b1: a and b1 are in different groups, and nothing links them"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("cut a b1"));
+    assert_snapshot!(journals());
 }
 
 fn item(value: &str, writer: &str, version: &str, made_from: Option<&str>) -> SharedRow {
@@ -336,11 +342,7 @@ fn conflict_outcome_shows_both_values() {
         refused: None,
     })));
 
-    assert_eq!(
-        lab.last_message(),
-        "replication continues, and no client got an error. a and b have diverged: 1 row differs. Row 1: a has \"red\" from b, b has \"blue\" from a; \
-         neither writer knew the other's value. PostgreSQL counted update_origin_differs on a, update_origin_differs on b"
-    );
+    assert_eq!(lab.last_kind(), result_of("conflict update-update a b"));
     lab.command("resolve a b keep a");
     lab.complete_last(OpOutput::Diffed(DiffResult {
         differences: Vec::new(),
@@ -349,10 +351,8 @@ fn conflict_outcome_shows_both_values() {
         ..swapped()
     }));
 
-    assert_eq!(
-        lab.last_message(),
-        "in replab.items, a and b have converged: 4 rows identical"
-    );
+    assert_eq!(lab.last_kind(), result_of("resolve a b keep a"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -380,25 +380,19 @@ fn writer_that_saw_the_other_value_is_not_called_blind() {
 #[test]
 fn copies_are_compared_only_between_groups_that_share_rows() {
     let mut lab = masters(2, 1);
-    for (command, why) in [
-        ("diff a a", "a has one copy; name two groups"),
-        ("conflict unique a x", "there is no group x; the groups are a, b"),
-    ] {
+    for command in ["diff a a", "conflict unique a x"] {
         assert!(lab.command(command).is_empty());
-        assert_eq!(lab.last_message(), format!("{command}: {why}"));
+        assert_eq!(lab.last_kind(), refusal_of(command));
     }
 
     lab.command_ok("cut a b");
     lab.command("conflict unique a b");
-    assert!(lab.last_message().contains("`heal` first"), "{}", lab.last_message());
+    assert_eq!(lab.last_kind(), refusal_of("conflict unique a b"));
     let mut one = Lab::opened(2, None, 0);
     one.finish_startup();
     one.command("diff a b");
-    assert!(
-        one.last_message().contains("`replab up --masters 2`"),
-        "{}",
-        one.last_message()
-    );
+    assert_eq!(one.last_kind(), refusal_of("diff a b"));
+    assert_snapshot!(journals());
 }
 
 /// The writer plan of each group: client count and writes per second.
@@ -427,10 +421,7 @@ fn clients_of_a_dead_primary_move_and_return() {
     lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
     let orders = writer_plans(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
-    assert_eq!(
-        lab.last_message(),
-        "a: this group has no running server. The writes of 4 clients now go to b"
-    );
+    assert_eq!(lab.last_kind(), EntryKind::WriterTarget);
     assert_eq!(
         writer_plans(&lab.command("rate 50 by b")),
         [(1, 8, Rate::PerSecond(70))]
@@ -450,10 +441,8 @@ fn clients_of_a_dead_primary_move_and_return() {
         },
     ));
     assert_eq!(orders, [(0, 4, Rate::PerSecond(20)), (1, 4, Rate::PerSecond(50))]);
-    assert_eq!(
-        lab.last_message(),
-        "a: the primary accepts the writes of 4 clients again"
-    );
+    assert_eq!(lab.last_kind(), EntryKind::WriterTarget);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -554,22 +543,16 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
                 .all(|flow| flow.publisher == new || flow.subscriber == new)
         );
 
-        assert!(
-            lab.last_message().contains("so the lab created one"),
-            "{}",
-            lab.last_message()
-        );
+        assert_eq!(lab.last_kind(), result_of("reconnect"));
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn only_failing_changes_are_skipped() {
     let mut lab = masters(2, 0);
     assert!(lab.command("skip a b").is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "skip a b: b applies what a writes: there is nothing to skip"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("skip a b"));
     let line = |severity: &str, text: &str| LogLine::new(severity, text);
     let context = "processing remote data for replication origin \"pg_a_to_b\" during message type \"INSERT\" for replication target \
                    relation \"replab.items\" in transaction 742, finished at 0/14F3EE8";
@@ -600,6 +583,7 @@ fn only_failing_changes_are_skipped() {
         (subscription.as_str(), node, end.to_string().as_str()),
         ("a_to_b", &name("b"), "0/14F3EE8")
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -633,7 +617,7 @@ fn lost_publisher_is_not_an_apply_error() {
             .state,
         SubscriptionState::Streaming
     );
-    assert!(!lab.logged("b can't apply"));
+    assert_snapshot!(journals());
 }
 
 /// PostgreSQL's counters say how it handled a change, not whether one was lost.
@@ -704,14 +688,14 @@ fn groups_can_resolve_conflicts_automatically() {
         survivor: left,
         refused: None,
     })));
-    let text = "replication continues, and no client got an error. Both have \"red\". What a wrote is lost, and its client saw a successful commit. PostgreSQL before 18 counts no conflicts";
-    assert_eq!(lab.last_message(), text);
+    assert_eq!(lab.last_kind(), result_of("conflict update-update a b"));
     lab.command_ok("reset");
     assert_eq!(
         lab.model.shared.conflict_policy,
         ConflictPolicy::Off,
         "new servers have no triggers"
     );
+    assert_snapshot!(journals());
 }
 
 /// By key, as at the prompt: the first action compares, and what throws rows away is asked first.
@@ -826,8 +810,7 @@ fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
         })
         .collect();
     assert_eq!(errors, [("a", false, false), ("b", true, true), ("c", false, false)]);
-    assert_eq!(lab.log_count("d receives nothing from c: c is down"), 1);
-    assert!(!lab.logged("a change of c") && !lab.logged("no worker for the changes from c"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -853,9 +836,6 @@ fn header_and_heal_cover_all_groups() {
             .any(|e| matches!(e, Effect::Run(_, Action::Power(_, node)) if *node == name("c")))
     );
 
-    assert_eq!(
-        lab.log_count("heal"),
-        1,
-        "neither once for each group, nor \"no fault to heal\""
-    );
+    assert_eq!(lab.count(&accepted("heal")), 1, "not once for each group");
+    assert_eq!(lab.count(&result_of("heal")), 0);
 }

@@ -1,6 +1,7 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
-use replab_model::cluster::journal::Tone;
+use insta::assert_snapshot;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::Setup;
@@ -14,8 +15,9 @@ use replab_report::Report;
 use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::Panel;
 
+use crate::support::journal::HasJournal as _;
 use crate::support::screen::{picture, view};
-use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
+use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
 
 fn observe(lab: &mut Lab, observation: PatroniObservation) {
     lab.msg(Msg::Observed(Observation::Patroni(Box::new(observation))));
@@ -144,11 +146,7 @@ fn long_refusal_is_shown_once() {
 
 #[test]
 fn cause_of_a_handover_depends_on_how_the_key_ended() {
-    for (left_s, skips, cause) in [
-        (0, false, "its lease has expired"),
-        (12, false, "has released the leader key"),
-        (12, true, "the lab has skipped its lease"),
-    ] {
+    for (left_s, skips) in [(0, false), (12, false), (12, true)] {
         let mut lab = healthy_lab();
         lab.command_ok("kill p");
         end_service(&mut lab, Service::Patroni(name("p")));
@@ -170,17 +168,15 @@ fn cause_of_a_handover_depends_on_how_the_key_ended() {
             lab.observe("s1", standby(100));
             lab.wait_ms(200);
         }
-        assert!(!lab.logged("the clients connect to s2"));
+        assert_eq!(lab.count(&EntryKind::WriterTarget), 0);
         observe_status(&mut lab, "s2", "primary");
-        assert!(lab.logged("the clients connect to s2"));
+        assert!(lab.has(EntryKind::WriterTarget, Tone::Plain));
 
         let handovers = Report::from_lab(&lab.model).handovers;
-        assert!(
-            handovers.len() == 1 && handovers[0].cause.contains(cause),
-            "{handovers:?}"
-        );
+        assert_eq!(handovers.len(), 1);
         assert!(handovers[0].by_patroni && handovers[0].new.as_deref() == Some("s2"));
     }
+    assert_snapshot!(journals());
 }
 
 #[test]

@@ -18,10 +18,11 @@ mod restore;
 mod slots;
 mod standby_status;
 
+use insta::assert_snapshot;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::failover::detector::Probe;
 use replab_model::cluster::failover::election::PollAnswer;
-use replab_model::cluster::journal::EntryKind;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
 use replab_model::cluster::nodes::sql_result::SqlResult;
@@ -32,7 +33,8 @@ use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{LabStage, Lsn};
 
-use crate::support::simulated::{Lab, brought_up, name, primary_with_rule, sender, standby};
+use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
+use crate::support::simulated::{Lab, brought_up, journals, name, primary_with_rule, sender, standby};
 
 impl Lab {
     fn open(script: Option<&str>) -> Self {
@@ -71,21 +73,18 @@ fn primary(rule: &str, standbys: &[(&str, &str, u64)], waiting: usize) -> Sample
 fn nothing_is_admitted_before_the_lab_is_up() {
     let mut lab = Lab::open(None);
     assert!(lab.command("kill p").is_empty());
-    assert!(lab.last_message().contains("still starting"));
+    assert_eq!(lab.last_kind(), refusal_of("kill p"));
     lab.done(0, Err("the disk is full".into()));
     assert!(matches!(lab.model.shared.stage, LabStage::Failed(_)));
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn rule_without_remaining_standbys_is_reported_as_gone() {
-    for (rule, names, text) in [
-        (
-            "FIRST 1 (s2)",
-            "",
-            "the rule FIRST 1 (s2) lists no other standby and is gone: commits wait for no standby",
-        ),
-        ("", "", "there is no synchronous rule"),
-        ("ANY 1 (s1, s2)", "ANY 1 (s1)", "the rule was carried over: ANY 1 (s1)"),
+    for (rule, names, tone) in [
+        ("FIRST 1 (s2)", "", Tone::Warn),
+        ("", "", Tone::Plain),
+        ("ANY 1 (s1, s2)", "ANY 1 (s1)", Tone::Good),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "sync", 100)], 0));
@@ -100,8 +99,9 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
             followed: vec![],
         };
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
-        assert!(lab.logged(text), "{rule}: {}", lab.last_message());
+        assert_eq!(lab.tones(&result_of("switchover s2")), [tone], "{rule}");
     }
+    assert_snapshot!(journals());
 }
 
 /// Our explanation precedes the server's message, so that a starting server isn't taken for a broken one.
@@ -111,19 +111,10 @@ fn starting_server_is_reported_as_starting() {
         kind: ErrorKind::Server("57P03".into()),
         message: format!("FATAL 57P03: {message}"),
     };
-    for (why, text) in [
-        (
-            refused("the database system is starting up"),
-            "s1 does not accept connections yet (FATAL 57P03: ",
-        ),
-        (
-            refused("the database system is shutting down"),
-            "s1 does not accept connections any more (FATAL 57P03: ",
-        ),
-        (
-            "port 53300 timed out".into(),
-            "s1 does not answer SQL (port 53300 timed out)",
-        ),
+    for why in [
+        refused("the database system is starting up"),
+        refused("the database system is shutting down"),
+        "port 53300 timed out".into(),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("s1", standby(100));
@@ -135,8 +126,9 @@ fn starting_server_is_reported_as_starting() {
             )));
         }
 
-        assert!(lab.logged(text), "{}", lab.last_message());
+        assert!(lab.has(EntryKind::Reachability(name("s1")), Tone::Warn));
     }
+    assert_snapshot!(journals());
 }
 
 /// A server that was just started isn't expected to answer yet.
@@ -154,7 +146,12 @@ fn just_started_server_raises_no_alert() {
             lab.wait_ms(1_000);
             lab.msg(Msg::Observed(Observation::Node(name("s1"), refused())));
         }
-        assert_eq!(lab.logged("s1 does not answer SQL"), alarms, "{}", lab.last_message());
+        assert_eq!(
+            lab.has(EntryKind::Reachability(name("s1")), Tone::Warn),
+            alarms,
+            "{}",
+            lab.last_message()
+        );
     }
 }
 
@@ -162,11 +159,7 @@ fn just_started_server_raises_no_alert() {
 #[test]
 fn single_value_result_is_shown() {
     let mut lab = Lab::with(None);
-    for (rows, text) in [
-        (vec![vec![Some("42".to_owned())]], "s2 answers: 42"),
-        (vec![vec![None]], "s2 answers: NULL"),
-        (vec![], "s2 answers: no rows"),
-    ] {
+    for rows in [vec![vec![Some("42".to_owned())]], vec![vec![None]], vec![]] {
         lab.command("sql s2 SELECT 41 + 1");
         let result = SqlResult {
             columns: vec!["n".into()],
@@ -175,8 +168,9 @@ fn single_value_result_is_shown() {
             ..SqlResult::default()
         };
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Sql(result)));
-        assert_eq!(lab.last_message(), text);
+        assert_eq!(lab.last_kind(), result_of("sql s2 SELECT 41 + 1"));
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -191,7 +185,7 @@ fn waiting_commits_name_the_awaited_standbys() {
     )));
     lab.observe("p", primary(rule, &[("s1", "sync", 60), ("s2", "async", 100)], 8));
     assert_eq!(lab.model.first_group().commits_awaiting_standby().len(), 8);
-    assert!(lab.logged("8 commits wait for a synchronous standby (s1)"));
+    assert!(lab.has(EntryKind::BlockedCommits(8), Tone::Warn));
     assert!(
         lab.model
             .first_group()
@@ -200,18 +194,20 @@ fn waiting_commits_name_the_awaited_standbys() {
     );
     assert!(lab.model.first_group().describe_rule().text.contains("s1 is silent"));
     lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-    assert!(lab.logged("no commit is blocked any more"));
+    assert!(lab.has(EntryKind::BlockedCommits(0), Tone::Good));
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn rule_naming_an_unknown_standby_is_flagged() {
     let mut lab = Lab::with(None);
     let effects = lab.command("sync first 1 (standby1)");
-    assert!(lab.logged("no standby is called standby1"));
+    assert!(lab.has(EntryKind::UnknownNameInRule, Tone::Warn));
     assert!(
         matches!(effects[..], [Effect::Run(_, Action::ApplyRule { .. })]),
         "PostgreSQL accepts it, and so does the lab"
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -234,9 +230,10 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
             .iter()
             .any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1"))))
     );
-    assert!(lab.last_message().contains("without a synchronous rule"));
+    assert_eq!(lab.last_kind(), result_of("promote s1"));
     assert_eq!(lab.model.first_group().primary, Some(name("s1")));
-    assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is already a primary"));
+    assert!(lab.command("promote s1").is_empty() && lab.last_kind() == refusal_of("promote s1"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -246,7 +243,7 @@ fn commits_left_by_a_promotion_are_not_reported_as_returning() {
         "p",
         primary("FIRST 1 (s1)", &[("s1", "sync", 60), ("s2", "async", 100)], 4),
     );
-    assert!(lab.logged("4 commits wait for a synchronous standby"));
+    assert!(lab.has(EntryKind::BlockedCommits(4), Tone::Warn));
     lab.command("promote s2");
     lab.done(
         1,
@@ -257,8 +254,9 @@ fn commits_left_by_a_promotion_are_not_reported_as_returning() {
         }),
     );
     lab.observe("s2", primary("", &[], 0));
-    assert!(lab.logged("4 commits still wait on p; the writer moved on"));
-    assert!(!lab.logged("no commit is blocked any more"));
+    assert!(lab.has(EntryKind::CommitsLeftBehind, Tone::Warn));
+    assert_eq!(lab.count(&EntryKind::BlockedCommits(0)), 0);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -285,13 +283,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
         )));
     }
 
-    let summary = lab
-        .model
-        .shared
-        .journal
-        .entries()
-        .filter(|e| e.text.starts_with("s1 can't follow s2"));
-    assert_eq!(summary.count(), 1);
+    assert_eq!(lab.count(&EntryKind::Diverged(name("s1"))), 1);
 
     // Repeated reports from its upstream don't mean that it follows, and positions in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
@@ -325,7 +317,8 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     )));
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
     lab.command("follow s1 s2");
-    assert!(!lab.logged("s1 streams from s2"));
+    assert!(!lab.has(EntryKind::LinkState(name("s1")), Tone::Good));
+    assert_snapshot!(journals());
 }
 
 /// Clients that connected meanwhile got a different message, and no server process was killed.
@@ -355,21 +348,18 @@ fn failed_start_shows_the_server_log() {
     )));
     lab.msg(state(NodeState::Exited(Some(1))));
     lab.done(2, Err("s2 ended while it started".into()));
-    assert!(
-        lab.logged("start s2 failed: s2 ended while it started (s2: requested timeline 2 does not"),
-        "{}",
-        lab.last_message()
-    );
-    assert!(lab.logged("`rejoin s2` fixes it") && !lab.logged("was killed"));
+    assert!(lab.has(failure_of("start s2"), Tone::Bad));
+    assert_eq!(lab.count(&EntryKind::Crash(name("s2"))), 0);
     let killed = "server process (PID 7) was terminated by signal 9: Killed";
     let line = LogLine::new("LOG", killed);
     lab.msg(Msg::Observed(Observation::Node(
         name("p"),
         NodeObservation::Log(vec![line]),
     )));
-    assert!(lab.logged("a server process of p was killed"));
+    assert!(lab.has(EntryKind::Crash(name("p")), Tone::Bad));
     let crash = lab.model.groups[0].fault_log.last().unwrap();
     assert_eq!((crash.kind.as_str(), crash.to), ("crash", Some(crash.from)));
+    assert_snapshot!(journals());
 }
 
 /// Only the server's log says why writes fail: the journal repeats it, once until disk space is available again.
@@ -416,10 +406,8 @@ fn nothing_cancelled_is_no_warning() {
     let mut lab = Lab::with(None);
     lab.command("cancel");
     lab.done(1, Ok(OpOutput::Sessions(0)));
-    assert_eq!(
-        lab.last_message(),
-        "cancel: no commit waited for a standby, so nothing was done"
-    );
+    assert_eq!(lab.last_kind(), result_of("cancel"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -437,11 +425,7 @@ fn heal_reports_what_remains_and_continues_after_a_refusal() {
         }),
     );
     assert!(lab.command("heal").is_empty());
-    assert!(
-        lab.last_message().contains("p stays down: it was a primary"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), EntryKind::NotHealed);
 
     let mut lab = Lab::with(None);
     lab.command("cut p s1");
@@ -451,11 +435,8 @@ fn heal_reports_what_remains_and_continues_after_a_refusal() {
     lab.msg(Msg::Observed(Observation::Engine(Some("no answer".into()))));
     let effects = lab.command("heal");
     assert!(matches!(effects[..], [Effect::Run(_, Action::Links(_))]), "{effects:?}");
-    assert!(
-        lab.last_message().contains("thaw s2: the engine doesn't answer"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("thaw s2"));
+    assert_snapshot!(journals());
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use insta::assert_snapshot;
 use replab_model::cluster::command::PowerAction;
 use replab_model::cluster::command::action::Action;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Role, Sample};
 use replab_model::cluster::nodes::topology::{Distance, Topology};
@@ -11,7 +12,8 @@ use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonColumn, 
 use replab_model::vocabulary::terms::Stream;
 
 use crate::screens::{picture, view};
-use crate::support::simulated::{Lab, name, sample, sender};
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name, sample, sender};
 
 /// p and s1 are in eu, s2 is in us.
 fn two_regions(round_trip_us: u64) -> Lab {
@@ -100,15 +102,13 @@ fn three_regions_are_drawn() {
     };
     drawn("regions", &lab);
     lab.command_ok("region cut ap");
-    assert!(lab.logged("ap is cut off from all other regions"));
+    assert!(lab.has(result_of("region cut ap"), Tone::Warn));
     drawn("region_cut", &lab);
     lab.command_ok("region heal ap");
     assert!(lab.model.shared.links.is_healthy());
     lab.command("region cut af");
-    assert_eq!(
-        lab.last_message(),
-        "region cut af: there is no region af; the regions are ap, eu, us"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("region cut af"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -147,10 +147,7 @@ fn statement_styles_are_compared_on_screen() {
     };
     lab.command("compare statements");
     lab.complete_last(OpOutput::Compared(table));
-    assert_eq!(
-        lab.last_message(),
-        "compare statements. Time with a round trip of 80 ms: 8.3 s (100 INSERTs), 243 ms (COPY)"
-    );
+    assert_eq!(lab.last_kind(), result_of("compare statements"));
 
     for (width, height) in [(80, 24), (160, 45)] {
         assert_snapshot!(
@@ -158,6 +155,7 @@ fn statement_styles_are_compared_on_screen() {
             picture(&lab.model, &view(), (width, height))
         );
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -169,9 +167,10 @@ fn long_stall_names_its_cause() {
     let gone = NodeObservation::Unreachable("the database system is shutting down".into());
     lab.msg(Msg::Observed(Observation::Node(name("p"), gone)));
     lab.wait_ms(1_000);
-    assert!(!lab.logged("still shutting down"));
+    assert_eq!(lab.count(&EntryKind::SlowStop), 0);
     lab.wait_ms(1_000);
     lab.wait_ms(1_000);
-    assert_eq!(lab.log_count("still shutting down"), 1);
-    assert!(lab.logged("The link to s1 is slow; node s2 is 80ms away. `heal` removes the fault"));
+    assert_eq!(lab.count(&EntryKind::SlowStop), 1);
+    assert!(lab.has(EntryKind::SlowStop, Tone::Warn));
+    assert_snapshot!(journals());
 }

@@ -4,6 +4,7 @@ use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::StepKind;
 use replab_scenario::{SHIPPED, parse};
 
+use crate::support::journal::accepted;
 use crate::support::lesson_lab::Lab;
 
 /// The goal needs two things at once.
@@ -69,7 +70,7 @@ fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
         .shared
         .journal
         .entries_since(0)
-        .position(|entry| entry.text.starts_with("pause"));
+        .position(|entry| entry.kind == accepted("pause"));
     assert!(text.is_some_and(|number| number < before), "{text:?} {before}");
     lab.frozen("s1");
     assert_eq!(lab.script().first_visible_journal_entry(), 0);

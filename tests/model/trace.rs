@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
 use replab_model::cluster::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
@@ -14,9 +15,11 @@ use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::{Glyphs, Panel, View};
 
 use crate::screens::{picture, view};
+use crate::support::journal::{HasJournal as _, accepted};
 use crate::support::models::{self, name};
 use crate::support::screen::reads;
 use crate::support::simulated;
+use crate::support::simulated::journals;
 
 const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
 
@@ -321,18 +324,15 @@ fn the_model_keeps_two_traces_and_follows_a_blocked_one() {
         lab.complete_last(OpOutput::Plain);
     }
 
-    assert!(lab.command("trace").is_empty() && lab.last_message().contains("still open"));
+    assert!(lab.command("trace").is_empty() && lab.last_kind() == accepted("trace"));
     report(&mut lab, ops[0], any_1());
     report(&mut lab, ops[2], first_1());
     assert_eq!(
         lab.model.shared.traces.iter().map(|trace| trace.op).collect::<Vec<_>>(),
         ops[1..]
     );
-    assert!(
-        lab.last_message().contains("of s1 released the commit"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), EntryKind::Trace);
+    assert_snapshot!(journals());
 }
 
 #[test]

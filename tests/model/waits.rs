@@ -4,12 +4,15 @@
 mod fresh_samples;
 mod peer_awareness;
 
+use insta::assert_snapshot;
 use replab_model::Lsn;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow};
 use replab_model::cluster::replication::status::LinkStatus;
 
-use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
+use crate::support::journal::{HasJournal as _, accepted, result_of};
+use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
 
 impl Lab {
     /// A primary and this many caught-up streaming standbys; the heartbeat has run for a while.
@@ -164,10 +167,9 @@ fn status_refers_to_the_server_the_clients_use() {
         [("client 1", true), ("client 2", true)]
     );
     assert_eq!(lab.needs(), ("1 of s1, s2".to_owned(), true));
-    let words = lab.model.first_group().describe_commit_wait().text;
-    assert!(
-        words.contains("p. On p: A commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
-        "{words}"
+    assert_snapshot!(
+        "commit_wait_on_the_old_primary",
+        lab.model.first_group().describe_commit_wait().text
     );
     assert!(
         matches!(lab.link("s2"), LinkStatus::LastKnown { ms, .. } if ms >= 3_000),
@@ -186,7 +188,7 @@ fn status_refers_to_the_server_the_clients_use() {
         assert!(lab.value(condition), "{condition}");
     }
 
-    assert!(lab.logged("2 commits wait for a synchronous standby (1 of s1, s2): done on p, not acknowledged"));
+    assert!(lab.has(EntryKind::BlockedCommits(2), Tone::Warn));
     // What the panel shows is what its keys act on.
     for (command, on) in [("cancel", "p"), ("sync off", "p")] {
         let effects = lab.command(command);
@@ -201,8 +203,10 @@ fn status_refers_to_the_server_the_clients_use() {
         });
     }
 
-    assert!(!lab.logged("s2 streams from p") && !lab.logged("no commit is blocked any more"));
+    assert!(!lab.has(EntryKind::LinkState(name("s2")), Tone::Good));
+    assert_eq!(lab.count(&EntryKind::BlockedCommits(0)), 0);
     assert!(lab.value("rule = off"));
+    assert_snapshot!(journals());
 }
 
 /// Only the new primary gets heartbeats, but across a cut the old one's rows are stale however quiet it is.
@@ -226,7 +230,7 @@ fn no_standby_streams_across_a_cut() {
         );
     }
 
-    assert!(!lab.logged("s2 streams from p"));
+    assert!(!lab.has(EntryKind::LinkState(name("s2")), Tone::Good));
     lab.command_ok("heal p s2");
     lab.observe(
         "p",
@@ -235,7 +239,7 @@ fn no_standby_streams_across_a_cut() {
             ..primary_with_rule("ANY 1 (s1, s2)")
         },
     );
-    assert!(lab.logged("s2 streams from p"));
+    assert!(lab.has(EntryKind::LinkState(name("s2")), Tone::Good));
 }
 
 /// A target that takes no writes has no commits: what is reported is the primary's.
@@ -253,9 +257,10 @@ fn status_falls_back_to_the_primary_when_the_target_is_a_standby() {
 fn commits_left_on_another_server_are_reported() {
     let mut lab = two_primaries();
     lab.command("target s1");
-    assert!(lab.logged("2 commits still wait on p; the writer moved on and won't learn what becomes of them"));
+    assert!(lab.has(EntryKind::CommitsLeftBehind, Tone::Warn));
     assert_eq!(lab.model.first_group().write_target_name(), Some(&name("s1")));
     assert!(lab.value("waiting = 0") && lab.value("rule = off"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -353,29 +358,16 @@ fn wait_is_shown_when_long_or_blocked() {
         "the one that is long"
     );
 
-    assert!(
-        lab.last_message()
-            .contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), EntryKind::BlockedCommits(1));
     lab.waiting(&[20]);
-    assert_eq!(
-        lab.last_message(),
-        "no commit is blocked any more",
-        "one is always in flight"
-    );
+    assert_eq!(lab.last_kind(), EntryKind::BlockedCommits(0));
 
     // Blocked by a fault: reported without delay.
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[20]);
     assert_eq!(lab.model.first_group().blocked_commits().len(), 1);
-    assert!(
-        lab.last_message()
-            .contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), EntryKind::BlockedCommits(1));
+    assert_snapshot!(journals());
 }
 
 /// Its clients have lost it: whatever becomes of their commits, they wait for no standby.
@@ -462,10 +454,7 @@ fn rule_status_names_its_server() {
     let mut lab = two_primaries();
     lab.command("sync off");
     lab.complete_last(OpOutput::Rule { names: String::new() });
-    assert_eq!(
-        lab.last_message(),
-        "the rule is off: commits return when p has flushed them"
-    );
+    assert_eq!(lab.last_kind(), result_of("sync off"));
     let words = lab.model.first_group().describe_rule().text;
     assert!(
         words.starts_with("A commit returns when p has flushed it. Standbys follow later. If p dies and"),
@@ -473,22 +462,12 @@ fn rule_status_names_its_server() {
     );
     lab.command("cancel");
     lab.complete_last(OpOutput::Sessions(1));
-    assert_eq!(
-        lab.last_message(),
-        "1 wait cancelled: that commit is acknowledged with a warning; it is there on p, perhaps nowhere else"
-    );
+    assert_eq!(lab.last_kind(), result_of("cancel"));
     lab.command("terminate");
     lab.complete_last(OpOutput::Sessions(1));
-    assert_eq!(
-        lab.last_message(),
-        "1 session ended: its client never learns that the commit is there"
-    );
+    assert_eq!(lab.last_kind(), result_of("terminate"));
     lab.command("sync any 1 (p, s1, s2)");
-    assert!(
-        lab.logged("p is the server itself, not one of its standbys"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::UnknownNameInRule, Tone::Plain));
 
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
@@ -498,6 +477,7 @@ fn rule_status_names_its_server() {
         "{}",
         lab.model.first_group().describe_rule().text
     );
+    assert_snapshot!(journals());
 }
 
 /// A namesake on the server where the clients are is reported there, and not of the lab's primary.
@@ -533,20 +513,15 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
             ..primary_with_rule("ANY 1 (s1, s2)")
         },
     );
-    let text = "Another connection to p is called s2 too, and PostgreSQL counts both.";
-    assert!(lab.logged(text), "{}", lab.last_message());
-    let words = lab.model.first_group().describe_rule().text;
-    assert!(
-        words.contains(text) && words.contains("any 1 of s1, s2, another s2"),
-        "{words}"
-    );
-    assert!(!words.contains("None answers"), "{words}");
+    assert!(lab.has(EntryKind::ForeignSender, Tone::Warn));
+    assert_snapshot!("rule_with_a_namesake", lab.model.first_group().describe_rule().text);
     assert_eq!(lab.needs(), ("another s2".to_owned(), false));
     lab.command("target s1");
-    assert!(
-        !lab.model.first_group().describe_rule().text.contains(text),
-        "s1 has no such connection"
+    assert_snapshot!(
+        "rule_without_the_namesake",
+        lab.model.first_group().describe_rule().text
     );
+    assert_snapshot!(journals());
 }
 
 /// If the writer is pinned to a server, another primary doesn't help.
@@ -555,17 +530,12 @@ fn writes_that_wait_for_a_server_name_it() {
     let mut lab = Lab::live(2);
     lab.command_ok("kill p");
     lab.command("write 5");
-    assert_eq!(
-        lab.last_message(),
-        "write 5: p does not answer; the writes wait until p or another primary takes them"
-    );
+    assert_eq!(lab.last_kind(), accepted("write 5"));
     lab.command("target p");
     lab.promote("s1");
     lab.command("write 5");
-    assert_eq!(
-        lab.last_message(),
-        "write 5: p does not answer; the writes wait until p takes them"
-    );
+    assert_eq!(lab.last_kind(), accepted("write 5"));
+    assert_snapshot!(journals());
 }
 
 /// Frozen, with a failover counting down: the screen says what ends that.
@@ -613,7 +583,7 @@ fn a_crash_is_expected_only_where_a_command_ends_that_node() {
         let mut lab = Lab::live(3);
         lab.command(command);
         lab.state(node, NodeState::Exited(Some(2)));
-        lab.logged(&format!("{node} went down unexpectedly (exit code 2)"))
+        lab.has_unexpected_exit()
     };
     for (command, node, text) in [
         ("kill p", "p", false),

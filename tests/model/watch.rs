@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::{Effect, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeState, Role};
 use replab_model::cluster::nodes::topology::Topology;
@@ -11,7 +12,8 @@ use replab_model::{NodeName, OpId};
 use replab_ui::{ColourMode, Glyphs, Shade, View};
 
 use crate::screens::{picture, view};
-use crate::support::simulated::{Lab, brought_up, name, sample, standby};
+use crate::support::journal::{HasJournal as _, refusal_of};
+use crate::support::simulated::{Lab, brought_up, journals, name, sample, standby};
 
 /// "1 tea; 2 milk" is two rows, and "1 tea; ..." a truncated result. "?" is no answer, and "!text" an error.
 fn answer(text: &str) -> WatchAnswer {
@@ -132,7 +134,10 @@ fn watch_ends_with_off_and_reset_and_ignores_late_answers() {
     let mut lab = cluster(&["1 a", "1 a"]);
     lab.msg(Msg::Watched(OpId(99), answers(&lab, &["1 b", "1 c"])));
     assert_eq!(compared(&lab), ["1|a|a"]);
-    assert!(lab.command("watch DELETE FROM orders").is_empty() && lab.logged("`watch` takes one query"));
+    assert!(
+        lab.command("watch DELETE FROM orders").is_empty()
+            && lab.has(refusal_of("watch DELETE FROM orders"), Tone::Bad)
+    );
     assert!(
         lab.model.redacted(|text| text == "a").shared.watch.is_none(),
         "viewers see no secret value"
@@ -141,6 +146,7 @@ fn watch_ends_with_off_and_reset_and_ignores_late_answers() {
     watch(&mut lab, &["1 a", "1 a"]);
     lab.command("reset");
     assert!(lab.complete_last(brought_up([7])).contains(&Effect::Watch(None)) && lab.model.shared.watch.is_none());
+    assert_snapshot!(journals());
 }
 
 fn snapshots(label: &str, lab: &Lab) {

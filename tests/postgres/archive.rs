@@ -1,6 +1,7 @@
 //! The WAL archive on real servers: the lab's reports against `psql`, and against the files that a shell sees.
 
 use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
@@ -9,6 +10,7 @@ use rustix::process::Signal;
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::Harness;
+use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     ;
@@ -48,15 +50,6 @@ async fn assert_listed(harness: &mut Harness, node: &str) {
         .await;
 }
 
-#[track_caller]
-fn assert_logged(harness: &Harness, text: &str) {
-    assert!(
-        harness.journal().contains(text),
-        "no `{text}` in\n{}",
-        harness.journal()
-    );
-}
-
 #[lab_test(multi_thread)]
 async fn archive_faults_leave_writes_unarchived_until_healed() {
     let topology = Topology {
@@ -80,7 +73,7 @@ async fn archive_faults_leave_writes_unarchived_until_healed() {
     run_all(lab, &["archive switch", "archive lose", "archive fail"]).await;
     write_rows(lab, 7).await;
     lab.command("archive switch").await;
-    assert_logged(lab, "p has not archived it: its archive_command fails");
+    assert_eq!(lab.tones(&result_of("archive switch")).last(), Some(&Tone::Warn));
     assert_eq!(
         (lab.model().unarchived_writes(), lab.model().faults().len()),
         (Some(27), 2)
@@ -111,7 +104,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes(mut harness: Harness) {
             .contains("archiving is off")
     );
     run_all(lab, &["stop s2", "archive always"]).await;
-    assert_logged(lab, "takes effect only when a server starts: `restart p`, `restart s1`");
+    lab.assert_mentions("`restart p`, `restart s1`");
     run_all(
         lab,
         &[
@@ -228,7 +221,7 @@ async fn standby_catches_up_from_the_archive(mut harness: Harness) {
 
     lab.psql("p", "CHECKPOINT").await;
     until_holds(lab, "slot_status(s1) = lost").await;
-    assert_logged(lab, "`archive fetch s1` lets it catch up");
+    lab.assert_mentions("`archive fetch s1`");
     run_all(lab, &["set max_slot_wal_keep_size -1 on p", "start s1"]).await;
     assert_eq!(lab.psql("s1", "SELECT count(*) FROM replab.writes").await, "0");
     until_holds(lab, "wal_source(s1) = none").await;
@@ -262,7 +255,7 @@ async fn full_store_stops_archiving(mut harness: Harness) {
     lab.until_psql("p", &is_marked, "t").await;
     write_rows(lab, 1).await;
     until_holds(lab, "archiver(p) = failing").await;
-    assert_logged(lab, "the archive is full");
+    lab.assert_entry(EntryKind::ArchiveSpace, Tone::Bad);
     assert!(!lab.model().heartbeat, "it would fill a segment each second");
     let count = lab.model().archive.store.segment_count();
     assert!((3..=4).contains(&count), "{count}");

@@ -1,6 +1,7 @@
 //! What a DBA does with SQL and PostgreSQL's programs, without the lab's commands: the lab must follow it.
 
 use replab_model::Model;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::cluster::work::verdict::Verdict;
@@ -9,6 +10,7 @@ use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan::default();
     a_failover_and_a_rewind_in_the_shell_are_followed
@@ -107,13 +109,17 @@ async fn sql_promotion_repointing_and_rule_are_followed(mut harness: Harness) {
     harness.command("failover").await;
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
-    let journal = harness.journal();
-    assert!(journal.contains("the rule on p is FIRST 2 (s1, s2) now"), "{journal}");
-    assert!(
-        journal.contains("s2 is set to follow s1, as application_name other, without a slot"),
-        "{journal}"
-    );
-    assert!(!journal.contains("is a primary too"), "{journal}");
+    harness.assert_entry(EntryKind::RuleChanged(name("p")), Tone::Plain);
+    harness.assert_mentions("FIRST 2 (s1, s2)");
+    harness.assert_mentions("application_name other");
+    for node in ["p", "s1", "s2"] {
+        assert_eq!(
+            harness.count(&EntryKind::SecondPrimary(name(node))),
+            0,
+            "{}",
+            harness.journal()
+        );
+    }
     harness.close().await;
 }
 
@@ -172,15 +178,9 @@ async fn a_standby_built_from_nothing_is_like_any_other(mut harness: Harness) {
         .await;
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
-    let journal = harness.journal();
-    assert!(
-        journal.contains("s3 is set to follow p, as application_name p, without a slot"),
-        "{journal}"
-    );
-    assert!(
-        journal.contains("s3 has started from a base backup") && !journal.contains("doesn't guarantee"),
-        "{journal}"
-    );
+    harness.assert_mentions("application_name p");
+    harness.assert_entry(EntryKind::DataReplaced(name("s3")), Tone::Plain);
+    assert_eq!(harness.count(&EntryKind::ForeignSender), 0, "{}", harness.journal());
     harness.close().await;
 }
 
@@ -235,17 +235,16 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed(mut harness: Harness)
         .await;
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
-    let journal = harness.journal();
     assert_eq!(
-        journal.matches("p was shut down cleanly, by hand").count(),
-        2,
-        "{journal}"
+        harness.tones(&EntryKind::Exited(name("p"))),
+        [Tone::Warn; 2],
+        "{}",
+        harness.journal()
     );
 
-    assert!(
-        journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"),
-        "{journal}"
-    );
+    harness.assert_entry(EntryKind::DataReplaced(name("p")), Tone::Plain);
+    harness.assert_mentions("pg_rewind");
+    assert!(!harness.has_unexpected_exit(), "{}", harness.journal());
     harness.close().await;
 }
 
@@ -287,16 +286,8 @@ async fn a_subscription_between_two_servers_is_followed(mut harness: Harness) {
     harness.psql("x", "DROP SUBSCRIPTION sub").await;
     harness.until_true("no subscription", is("none")).await;
     assert_nothing_is_lost(&mut harness).await;
-    let journal = harness.journal();
-
-    for text in [
-        "x subscribes to p: sub",
-        "sub on x fails",
-        "sub on x is disabled",
-        "sub on x is dropped",
-    ] {
-        assert!(journal.contains(text), "{text}\n{journal}");
-    }
+    let tones = harness.tones(&EntryKind::Subscription);
+    assert!(tones.len() >= 4 && tones.contains(&Tone::Bad), "{}", harness.journal());
 
     harness.close().await;
 }

@@ -4,8 +4,8 @@ mod accidents;
 mod known_errors;
 mod mistakes;
 
+use replab_model::Lab;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Model};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 
@@ -25,14 +25,6 @@ async fn until_cause(harness: &mut Harness, node: &str, cause: &str) -> Diagnosi
 async fn until_healthy(harness: &mut Harness, node: &str) {
     let is_healthy = |lab: &Lab| problems(lab, node).is_empty().then_some(());
     harness.until_lab(&format!("{node} to be healthy"), is_healthy).await;
-}
-
-fn has_logged(model: Model, text: &str) -> bool {
-    model.shared.journal.entries().any(|entry| entry.text.contains(text))
-}
-
-async fn until_logged(harness: &mut Harness, text: &str) {
-    harness.until_true(text, |model| has_logged(model, text)).await;
 }
 
 fn screen(harness: &Harness) -> String {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use replab_model::Model;
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::vocabulary::ranges::Ranges;
@@ -11,6 +12,7 @@ use replab_pg::{conf, programs};
 use replab_report::Report;
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 type Id = (u32, u64);
 
@@ -437,16 +439,10 @@ async fn reinitialised_data_directory_ends_the_run() {
         .unwrap();
     drop(lab);
     harness.command("start p").await;
-    let text = |m: Model| {
-        m.shared
-            .journal
-            .entries()
-            .filter(|e| e.text.contains("p is another cluster now"))
-            .count()
-    };
-    harness.until_true("the lab to say so", |m| text(m) > 0).await;
+    let reports = |m: Model| m.count(&EntryKind::OtherCluster(name("p")));
+    harness.until_true("the lab to say so", |m| reports(m) > 0).await;
     harness.command("verify").await;
-    assert_eq!(text(harness.model()), 1, "{}", harness.journal());
+    assert_eq!(reports(harness.model()), 1, "{}", harness.journal());
     let report = Report::from_group(harness.model());
     assert_eq!(
         (report.verdict.as_str(), report.writes.lost, report.writes.stranded),

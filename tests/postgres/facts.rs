@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use replab_model::Model;
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::SenderRow;
 use replab_model::cluster::work::ledger::{LedgerCounts, WriteIds};
@@ -226,14 +227,7 @@ async fn another_backend_dies(harness: &mut Harness) {
         (before.acked, before.acked_with_warning),
         (after.acked, after.acked_with_warning)
     );
-    harness
-        .until_true("the lab to say so", |m| {
-            m.shared
-                .journal
-                .entries()
-                .any(|e| e.text.contains("a server process of p was"))
-        })
-        .await;
+    harness.until_entry(EntryKind::Crash(name("p")), Tone::Bad).await;
     harness.until_psql("p", "SELECT 1", "1").await;
     let unknown = harness.model().ledger.unknown.clone();
     assert_eq!(

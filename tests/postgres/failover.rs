@@ -13,12 +13,14 @@ use replab_model::cluster::command::Rate;
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::failover::handover::{Handover, HandoverKind};
 use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::{NodeState, Role};
 use replab_model::cluster::work::ledger::count;
 use replab_model::{Lsn, Model};
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::result_of;
 
 fn steady() -> WriterPlan {
     WriterPlan {
@@ -95,12 +97,6 @@ async fn assert_standby_of(harness: &mut Harness, standby: &str, upstream: &str)
     harness.until_psql(upstream, &sender(standby), "streaming").await;
     assert_eq!(harness.psql(standby, "SHOW cluster_name").await, standby);
     assert_eq!(harness.psql(standby, "SHOW primary_slot_name").await, standby);
-}
-
-async fn until_logged(harness: &mut Harness, part: &str) {
-    harness
-        .until_true(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part)))
-        .await;
 }
 
 fn last_handover(m: Model<'_>) -> &Handover {
@@ -380,7 +376,7 @@ async fn without_fencing_two_primaries_remain(mut harness: Harness) {
         "{theirs:?} {ours:?}"
     );
     assert_eq!((lost, evaluated.lost), (theirs.acked_only, theirs.acked_only));
-    until_logged(&mut harness, &format!("Keep {now}: {lost} of p")).await;
+    harness.until_mentioned(&format!("{lost} of p")).await;
     let p: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     let new: u64 = harness.psql(now.as_str(), ROWS).await.parse().unwrap();
     assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
@@ -417,11 +413,7 @@ async fn allowed_loss_lets_the_election_proceed(mut harness: Harness) {
     harness.command(DETECT_ONLY_REFUSAL).await;
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     harness.command("kill p").await;
-    until_logged(
-        &mut harness,
-        "could be lost (`failover allow-loss` continues without them)",
-    )
-    .await;
+    harness.until_entry(EntryKind::ElectionWaits, Tone::Warn).await;
     harness.command("failover allow-loss").await;
     harness
         .until_true("s2 to take over", |m| {
@@ -429,33 +421,20 @@ async fn allowed_loss_lets_the_election_proceed(mut harness: Harness) {
         })
         .await;
     harness.command("auto-failover off").await;
-    until_logged(
-        &mut harness,
-        "acknowledged writes may be lost: only 1 of the 2 required standbys answered",
-    )
-    .await;
+    harness.until_entry(EntryKind::Elected, Tone::Warn).await;
     let kept: u64 = harness.psql("s2", ROWS).await.parse().unwrap();
     let lost = lost(&mut harness).await;
     assert!(
         lost >= 150 && lost == all - kept,
         "{lost} lost, {all} there were, {kept} are left"
     );
-    until_logged(
-        &mut harness,
-        "No guarantee was broken: the rule didn't guarantee the missing writes, \
-         because only 1 of the 2 required standbys answered",
-    )
-    .await;
+    harness.assert_entry(result_of("verify"), Tone::Warn);
 
     // s1 returns with all of them: it is repointed, and can't follow.
-    until_logged(
-        &mut harness,
-        "s1 still follows p (it is down); it will be repointed to s2",
-    )
-    .await;
+    harness.until_entry(EntryKind::LateStandby, Tone::Warn).await;
     harness.command("start s1").await;
-    until_logged(&mut harness, "s1 is back and still follows p").await;
-    until_logged(&mut harness, "s1 can't follow s2").await;
+    harness.until_entry(EntryKind::LateStandbyReturned, Tone::Plain).await;
+    harness.until_entry(EntryKind::Diverged(name("s1")), Tone::Bad).await;
     harness.command("rejoin s1").await;
     assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rewound);
     assert_standby_of(&mut harness, "s1", "s2").await;

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use replab_model::Model;
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::nodes::sql_result::SessionState;
@@ -16,6 +17,7 @@ use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::ledger::WriteIds;
 
 use crate::support::harness::{DEADLINE, Harness, name};
+use crate::support::journal::{HasJournal as _, result_of};
 
 const IDENTIFIER: &str = "SELECT system_identifier FROM pg_control_system()";
 
@@ -219,11 +221,7 @@ async fn cancelled_and_terminated(harness: &mut Harness) {
 
 async fn rules_that_hang(harness: &mut Harness) {
     harness.command("sync first 1 (nobody)").await;
-    assert!(
-        harness.journal().contains("no standby is called nobody"),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_entry(EntryKind::UnknownNameInRule, Tone::Warn);
     all_clients_wait(harness).await;
     harness.command("sync first 1 (s1)").await;
     harness.command("commit remote_apply").await;
@@ -451,9 +449,8 @@ async fn reset_restores_the_initial_state(mut harness: Harness) {
 
     harness.command("promote s1").await;
     harness.command("reset").await;
-    let reported = harness.journal();
-    assert!(reported.contains("back in its initial state after"), "{reported}");
-    assert!(!reported.contains("went down unexpectedly"), "{reported}");
+    assert_eq!(harness.count(&result_of("reset")), 1);
+    assert!(!harness.has_unexpected_exit(), "{}", harness.journal());
     let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
     assert_eq!(
         (names.join(" "), harness.model().primary.clone()),
@@ -511,24 +508,12 @@ async fn session_end_reason_comes_from_the_server() {
     harness
         .until_true("both to be over", |m| closed(m, "a") && closed(m, "b"))
         .await;
-    let text = harness.journal();
-    let gone = |session: &str| {
-        format!("the session {session} is gone: its connection to p ended without a message. A killed server process")
-    };
-    let warned =
-        "p has ended the session b: WARNING 57P02: terminating connection because of crash of another server process";
-    assert!(text.contains(&gone("a")), "{text}");
 
-    // A server that is exiting this fast may not send the message.
-    assert!(text.contains(warned) || text.contains(&gone("b")), "{text}");
+    assert_eq!(harness.count(&EntryKind::SessionEnded), 2, "{}", harness.journal());
     harness.until_psql("p", "SELECT 1", "1").await;
     harness.command("sql p:c SELECT 1").await;
     harness.command("kill p").await;
     harness.until_true("the third to be over", |m| closed(m, "c")).await;
-    assert!(
-        !harness.journal().contains("has ended the session c"),
-        "{}",
-        harness.journal()
-    );
+    assert_eq!(harness.count(&EntryKind::SessionEnded), 2, "{}", harness.journal());
     harness.close().await;
 }

@@ -4,10 +4,12 @@ mod public_reports;
 mod seeded;
 
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::work::verdict::Verdict;
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
     dropped_table_comes_back_beside_the_cluster;
@@ -48,10 +50,6 @@ async fn counts(harness: &mut Harness, node: &str) -> [u64; 3] {
             .map(|w| [w.present, w.left_out, w.missing])
     };
     harness.until("the counts", read).await
-}
-
-fn assert_logged(harness: &Harness, part: &str) {
-    assert!(harness.journal().contains(part), "{part}\n{}", harness.journal());
 }
 
 async fn assert_cluster_is_undisturbed(harness: &mut Harness) {
@@ -102,8 +100,9 @@ async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness) {
     harness.command("restore r before drop").await;
     assert_eq!(counts(&mut harness, "r").await, [30, 12, 0]);
     assert_eq!(harness.psql("r", ROWS).await, "30");
-    assert_logged(&harness, "restored from b1");
-    assert_logged(&harness, "orders can be read only after `promote r`");
+    harness.assert_mentions("from b1");
+    harness.assert_entry(result_of("restore r before drop"), Tone::Warn);
+    harness.assert_mentions("`promote r`");
     let why = harness
         .try_psql("r", "SELECT count(*) FROM public.orders")
         .await
@@ -181,7 +180,7 @@ async fn each_kind_of_target_stops_where_it_says(mut harness: Harness) {
     write(&mut harness, 3).await;
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [17, 0, 3]);
-    assert_logged(&harness, "isn't archived yet");
+    harness.assert_mentions("`archive switch`");
     assert_cluster_is_undisturbed(&mut harness).await;
     harness.close().await;
 }
@@ -233,7 +232,7 @@ async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness) {
     harness.command("archive switch").await;
     harness.command("restore wrong").await;
     assert_eq!(counts(&mut harness, "wrong").await, [10, 0, 40]);
-    assert_logged(&harness, "followed timeline 2, which the restored copy test archived");
+    harness.assert_mentions("`timeline 1`");
     harness.command("restore right timeline current").await;
     assert_eq!(counts(&mut harness, "right").await, [50, 0, 0]);
     harness.command("backup").await;
@@ -263,10 +262,8 @@ async fn restore_by_hand_is_recognised(mut harness: Harness) {
     harness.command("add r empty").await;
     harness.command(&restore("recovery_target_name = 'here'")).await;
     assert_eq!(counts(&mut harness, "r").await, [8, 3, 0]);
-    assert_logged(
-        &harness,
-        "r is a restored copy: it runs archive recovery from the backup mine",
-    );
+    assert_eq!(harness.count(&EntryKind::RestoredByHand(name("r"))), 1);
+    harness.assert_mentions("backup mine");
     harness.psql("r", "SELECT pg_wal_replay_resume()").await;
     harness
         .until_true("the promotion", |m| m.recovery.restores[0].promoted_to == Some(2))
@@ -290,7 +287,7 @@ async fn restore_by_hand_is_recognised(mut harness: Harness) {
 async fn backups_respect_the_size_limit(mut harness: Harness) {
     harness.command("archive limit 50MB").await;
     harness.command("backup").await;
-    assert_logged(&harness, "doesn't archive its WAL");
+    harness.assert_entry(result_of("backup"), Tone::Warn);
     harness
         .until_true("the listing", |m| m.recovery.backups[0].is_listed == Some(true))
         .await;

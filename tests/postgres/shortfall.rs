@@ -2,11 +2,13 @@
 //! the lab explains and fixes it. Confirmed with `psql` on real PostgreSQL.
 
 use replab_model::Fault;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::standby_settings::AT_LEAST;
 use replab_model::lessons::condition::Condition;
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
     manual_pause_is_distinguished
@@ -50,10 +52,10 @@ async fn each_setting_too_low_is_reported_and_fixed(mut harness: Harness) {
             until(&mut harness, &format!("replay_paused_by({standby}) = postgresql")).await;
             harness.until_psql(standby, PAUSED, "paused").await;
             let why = format!("{setting} {old} < {new} on p");
-            let text = format!("{standby} has stopped replaying: {why}");
             harness
-                .until_true(&text, |m| m.shared.journal.entries().any(|e| e.text.starts_with(&text)))
+                .until_entry(EntryKind::SettingBelowPrimary(name(standby)), Tone::Bad)
                 .await;
+            harness.assert_mentions(&why);
             let fault = Fault::ReplayStopped(name(standby), why.clone());
             assert!(
                 harness.model().faults().contains(&fault),
@@ -107,8 +109,9 @@ async fn manual_pause_is_distinguished(mut harness: Harness) {
     until(&mut harness, "replay_paused_by(s1) = person").await;
     harness.command("heal").await;
     both_replay(&mut harness).await;
-    assert!(
-        !harness.journal().contains("s1 has stopped replaying"),
+    assert_eq!(
+        harness.count(&EntryKind::SettingBelowPrimary(name("s1"))),
+        0,
         "{}",
         harness.journal()
     );
@@ -124,8 +127,8 @@ async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
     assert!(failed.contains("ended while it started"), "{failed}");
     let text = format!("where its value was {new}; `raise s1` fixes it)");
     assert!(failed.contains(&text), "{failed}");
-    let text = format!("s1 shuts down, because it can't replay: {why}. `raise s1`");
-    assert!(harness.journal().contains(&text), "{}", harness.journal());
+    harness.assert_entry(EntryKind::SettingBelowPrimary(name("s1")), Tone::Bad);
+    harness.assert_mentions(&why);
     harness.command("raise s1").await;
     until(&mut harness, "replay_paused_by(s1) = nobody").await;
     assert!(

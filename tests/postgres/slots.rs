@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Instant;
 
-use replab_model::cluster::journal::JournalEntry;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::SenderRow;
 use replab_model::cluster::nodes::slots::Slot;
@@ -12,9 +12,11 @@ use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::ledger::count;
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::terms::Stream;
+use replab_model::vocabulary::terms::WalStatus;
 use replab_model::{Model, Node};
 
 use crate::support::harness::{DEADLINE, Harness, name};
+use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan::default();
     an_unreserved_slot_can_go_back
@@ -100,21 +102,17 @@ async fn a_slot_from_reserved_to_lost(mut harness: Harness) {
     } else {
         ""
     };
-    let words = format!("the slot s1 on p is lost{why}: the standby s1 can't use this slot");
-    assert!(harness.journal().contains(&words), "{}", harness.journal());
+    harness.assert_entry(EntryKind::SlotStatus("s1".into(), WalStatus::Lost), Tone::Bad);
+    harness.assert_mentions(why);
 
     // An orphaned slot is dropped by the suggested command.
     let drop = "sql p SELECT pg_drop_replication_slot('s4')";
-    let text = format!(
-        "the slot s4 on p is lost{why}: it can't be used any more, and no standby of p streams from it. `{drop}`"
-    );
 
     // The server ends one slot after the other, and a sample may come in between.
     harness
-        .until_true("s4's end", |m| {
-            m.shared.journal.entries().any(|e| e.text.contains(&text))
-        })
+        .until_entry(EntryKind::SlotStatus("s4".into(), WalStatus::Lost), Tone::Bad)
         .await;
+    harness.assert_mentions(drop);
     harness.command(drop).await;
     assert_eq!(
         harness
@@ -184,8 +182,7 @@ async fn external_slots_stay_and_are_reported() {
     let slots = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots";
     assert_eq!(harness.psql("p", slots).await, format!("{long} archiver cdc"));
     assert_eq!(harness.psql("s1", slots).await, "p s2");
-    let text = format!("p still has slots of other programs: {long}, archiver, cdc. They did not move to s1.");
-    assert!(harness.journal().contains(&text), "{}", harness.journal());
+    harness.assert_mentions(&format!("{long}, archiver, cdc"));
 
     // pg_rewind and pg_basebackup take away all slots of the server that comes back.
     harness.psql("s1", &make("backup")).await;
@@ -193,8 +190,7 @@ async fn external_slots_stay_and_are_reported() {
         harness.command(command).await;
     }
 
-    let text = "Slots of other programs were discarded with the old data of s1: backup";
-    assert!(harness.journal().contains(text), "{}", harness.journal());
+    harness.assert_mentions("s1: backup");
     harness.close().await;
 }
 
@@ -314,11 +310,8 @@ async fn an_idle_slot_is_lost(major: u32) {
     let why = "SELECT string_agg(slot_name || ' ' || coalesce(invalidation_reason, 'fine'), ', ' ORDER BY slot_name) \
                FROM pg_replication_slots";
     assert_eq!(harness.psql("p", why).await, "s1 idle_timeout, s2 fine");
-    assert!(
-        harness.journal().contains("the slot s1 on p is lost (idle_timeout): "),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_entry(EntryKind::SlotStatus("s1".into(), WalStatus::Lost), Tone::Bad);
+    harness.assert_mentions("idle_timeout");
 
     // The new slot waits for the copy to be made, and making one begins with a checkpoint.
     harness.command("set idle_replication_slot_timeout 0 on p").await;
@@ -387,14 +380,7 @@ async fn a_low_disk_holds_the_writer(mut harness: Harness) {
     harness
         .until_true("acked writes again", |m| m.ledger.counts().acked > acked + 10)
         .await;
-    let text: Vec<&JournalEntry> = harness
-        .model()
-        .shared
-        .journal
-        .entries()
-        .filter(|e| e.text.contains("free"))
-        .collect();
-    assert_eq!(text.len(), 2, "{text:#?}");
+    assert_eq!(harness.tones(&EntryKind::DiskFloor), [Tone::Bad, Tone::Good]);
     harness.close().await;
 }
 
@@ -409,7 +395,12 @@ async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
     }
 
     until_status(&mut harness, "unreserved").await;
-    assert!(!harness.journal().contains("extended"), "{}", harness.journal());
+    assert_eq!(
+        harness.count(&EntryKind::SlotStatus("s1".into(), WalStatus::Extended)),
+        0,
+        "{}",
+        harness.journal()
+    );
     harness.command("start s1").await;
     harness
         .until_true("s1 to stream", |m| {
@@ -477,13 +468,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     harness
         .until_true("guaranteed writes again", |m| guaranteed(m) > before + 20)
         .await;
-    assert!(
-        harness
-            .journal()
-            .contains("only standbys of the lab count for the rule of p again"),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_entry(EntryKind::ForeignSender, Tone::Good);
 
     // Where s1 is down it is no more connected for that.
     harness.command("stop s1").await;
@@ -522,11 +507,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
         .until_true("the receiver to confirm", |m| senders(m).iter().any(confirms))
         .await;
     harness.command("sync first 1 (recv)").await;
-    assert!(
-        !harness.journal().contains("no standby is called"),
-        "{}",
-        harness.journal()
-    );
+    assert_eq!(harness.count(&EntryKind::UnknownNameInRule), 0, "{}", harness.journal());
     harness.command("freeze s1").await;
 
     for (rule, words, whom) in [

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::status::LinkStatus;
@@ -10,6 +11,7 @@ use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 
 use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, result_of};
 
 const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
@@ -109,7 +111,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         .await;
     assert!(matches!(link(harness.model(), "s2"), LinkStatus::LastKnown { .. }));
     assert!(
-        !harness.journal().contains("s2 streams from p"),
+        !harness.has(EntryKind::LinkState(name("s2")), Tone::Good),
         "{}",
         harness.journal()
     );
@@ -171,20 +173,19 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
     let row = "SELECT state FROM pg_stat_replication WHERE application_name = 's1'";
     harness.command("cut p s1").await;
     harness.command("kill s1").await;
-    let text =
-        "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout";
-    assert!(harness.journal().contains(text), "{}", harness.journal());
+    harness.assert_mentions("wal_sender_timeout");
     assert_eq!(harness.psql("p", row).await, "streaming");
 
-    // Where the close can be seen, it is reported: by the kill, or by a sample that arrives before the kill has
-    // finished.
+    // Without a cut, p needs no timeout to notice it.
     harness.command("kill s2").await;
-    let reports = [
-        "s2 is killed: its connections closed at once, so p knows",
-        "s2 is not connected to p any more",
-    ];
+    let result = harness
+        .model()
+        .shared
+        .journal
+        .entries()
+        .rfind(|entry| entry.kind == result_of("kill s2"));
     assert!(
-        reports.iter().any(|text| harness.journal().contains(text)),
+        !result.unwrap().text.contains("wal_sender_timeout"),
         "{}",
         harness.journal()
     );

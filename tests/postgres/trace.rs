@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
 use replab_model::vocabulary::rng::SeededRng;
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Lsn, Model};
@@ -231,6 +231,8 @@ async fn ok_never_precedes_the_required_replies_for_200_seeds() {
     check_seeds(0..200).await;
 }
 
+type TraceCheck = fn(&CommitTrace) -> bool;
+
 /// Each way in which a blocked commit ends, and what the trace then says.
 #[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
@@ -240,19 +242,23 @@ async fn blocked_commits_end_in_every_way() {
         return;
     };
 
-    let cases: [(&[&str], &str, &str); 5] = [
-        (
-            &["sync first 1 (s1, s2)", "freeze s1"],
-            "kill s1",
-            "s2 became synchronous",
-        ),
-        (&["sync first 1 (s1)"], "cancel", "The wait was cancelled"),
-        (&[], "sync off", "synchronous_standby_names changed to ''"),
-        (&["sync first 1 (s1)"], "start s1", "of s1 released the commit"),
-        (&["freeze s1"], "kill p", "the outcome is unknown"),
+    let cases: [(&[&str], &str, TraceCheck); 5] = [
+        (&["sync first 1 (s1, s2)", "freeze s1"], "kill s1", |trace| {
+            matches!(trace.release(), Some(Release::Takeover(_)))
+        }),
+        (&["sync first 1 (s1)"], "cancel", |trace| {
+            trace.outcome == TraceOutcome::Cancelled
+        }),
+        (&[], "sync off", |trace| trace.release() == Some(Release::RuleChanged)),
+        (&["sync first 1 (s1)"], "start s1", |trace| {
+            matches!(trace.release(), Some(Release::Reply(_)))
+        }),
+        (&["freeze s1"], "kill p", |trace| {
+            matches!(trace.outcome, TraceOutcome::Unknown(_))
+        }),
     ];
 
-    for (setup, end, expected) in cases {
+    for (setup, end, has_ended_as_expected) in cases {
         for command in setup.iter().chain(&["trace"]) {
             harness.command(command).await;
         }
@@ -264,9 +270,10 @@ async fn blocked_commits_end_in_every_way() {
         );
         harness.command(end).await;
         harness
-            .until_true(expected, |m| last_trace(m).outcome != TraceOutcome::Waiting)
+            .until_true(end, |m| last_trace(m).outcome != TraceOutcome::Waiting)
             .await;
-        assert!(harness.journal().contains(expected), "{end}\n{}", harness.journal());
+        let trace = last_trace(harness.model());
+        assert!(has_ended_as_expected(trace), "{end}: {trace:?}");
     }
 
     assert!(harness.try_command("trace").await.unwrap_err().contains("p is down"));
@@ -321,10 +328,6 @@ async fn direct_links_show_only_the_client() {
         (messages, trace.released_by()),
         (vec![TraceMessage::Commit, TraceMessage::Answer], None)
     );
-    assert!(
-        harness.journal().contains("WAL and replies can't be observed"),
-        "{}",
-        harness.journal()
-    );
+    assert_eq!(trace.clock, TraceClock::ClientRelay);
     harness.close().await;
 }

@@ -15,6 +15,7 @@ use replab::app::recorder::{Recorder, RecordingTarget};
 use replab::app::session::{LabSession, TICK};
 use replab::app::signals;
 use replab_model::cluster::command::{Command, CommandOrigin};
+use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::commands::admit::check_admission;
@@ -32,6 +33,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::engine_proxy::EngineProxy;
 use super::env::{Backend, TestEnv};
 use super::firewall::Firewall;
+use super::journal::HasJournal;
 use super::patroni::PatroniSetup;
 
 /// How long something may take on a busy machine.
@@ -47,6 +49,12 @@ pub struct Harness {
 
 pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
+}
+
+impl HasJournal for Harness {
+    fn journal_entries(&self) -> &Journal {
+        &self.session.lab.shared.journal
+    }
 }
 
 impl Harness {
@@ -305,6 +313,31 @@ impl Harness {
     /// The same for a condition.
     pub async fn until_true(&mut self, what: &str, holds: impl Fn(Model) -> bool) {
         self.until(what, |m| holds(m).then_some(())).await;
+    }
+
+    pub async fn until_entry(&mut self, kind: EntryKind, tone: Tone) {
+        let what = format!("an entry {kind:?}, {tone:?}");
+        self.until_true(&what, |m| m.has(kind.clone(), tone)).await;
+    }
+
+    /// See [`HasJournal::mentions`].
+    pub async fn until_mentioned(&mut self, value: &str) {
+        self.until_true(value, |m| m.mentions(value)).await;
+    }
+
+    #[track_caller]
+    pub fn assert_entry(&self, kind: EntryKind, tone: Tone) {
+        assert!(
+            self.has(kind.clone(), tone),
+            "no {kind:?}, {tone:?}\n{}",
+            self.journal()
+        );
+    }
+
+    /// See [`HasJournal::mentions`].
+    #[track_caller]
+    pub fn assert_mentions(&self, value: &str) {
+        assert!(self.mentions(value), "no {value}\n{}", self.journal());
     }
 
     /// Runs the lab during `work`, inspecting the model throughout.
@@ -566,8 +599,7 @@ impl Harness {
 
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
-        let line =
-            |e: &replab_model::cluster::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+        let line = |e: &JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();
         let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs

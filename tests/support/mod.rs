@@ -9,6 +9,7 @@ pub mod env;
 pub mod firewall;
 pub mod hosting;
 pub mod images;
+pub mod journal;
 pub mod lessons;
 pub mod models;
 pub mod patroni;

@@ -4,6 +4,7 @@
 
 pub mod hand_ins;
 pub mod homework;
+pub mod journal;
 pub mod lesson_lab;
 pub mod models;
 pub mod mutate;

@@ -3,8 +3,10 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
+use std::cell::RefCell;
+
 use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::journal::EntryKind;
+use replab_model::cluster::journal::{EntryKind, Journal};
 use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
@@ -12,6 +14,19 @@ use replab_model::cluster::nodes::sample::{
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Group, Lsn, NodeName, Stamp, update};
+
+use super::journal::HasJournal;
+
+thread_local! {
+    /// Each test has a thread of its own.
+    static JOURNALS: RefCell<String> = RefCell::default();
+}
+
+/// What all labs of this test have written to their journals, for a snapshot of the wording. A blank line separates
+/// two labs.
+pub fn journals() -> String {
+    JOURNALS.with_borrow(|text| text.trim_start().to_owned())
+}
 
 pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -58,6 +73,7 @@ impl Lab {
             writer: WriterPlan::default(),
             disk_floor,
         };
+        JOURNALS.with_borrow_mut(|text| text.push('\n'));
         lab.msg(Msg::Open(Box::new(opening)));
         lab
     }
@@ -80,7 +96,15 @@ impl Lab {
 
     pub fn msg(&mut self, msg: Msg) -> Vec<Effect> {
         self.at += 1_000;
-        update(&mut self.model, Stamp(self.at), msg)
+        let first_entry = self.model.shared.journal.total_entries_written();
+        let effects = update(&mut self.model, Stamp(self.at), msg);
+
+        let entries = self.model.shared.journal.entries_since(first_entry);
+        for entry in entries.filter(|entry| entry.kind != EntryKind::BringUp) {
+            let line = format!("{:5} {}\n", format!("{:?}", entry.tone), entry.text);
+            JOURNALS.with_borrow_mut(|text| text.push_str(&line));
+        }
+        effects
     }
 
     pub fn wait_ms(&mut self, ms: u64) {
@@ -129,6 +153,7 @@ impl Lab {
         )))
     }
 
+    /// For the message of a failed assertion.
     pub fn last_message(&self) -> String {
         self.model
             .shared
@@ -138,24 +163,11 @@ impl Lab {
             .map(|e| e.text.clone())
             .unwrap_or_default()
     }
+}
 
-    /// How many entries of the journal have this kind.
-    pub fn count(&self, kind: &EntryKind) -> usize {
-        let entries = self.model.shared.journal.entries();
-        entries.filter(|entry| entry.kind == *kind).count()
-    }
-
-    pub fn log_count(&self, part: &str) -> usize {
-        self.model
-            .shared
-            .journal
-            .entries()
-            .filter(|e| e.text.contains(part))
-            .count()
-    }
-
-    pub fn logged(&self, part: &str) -> bool {
-        self.log_count(part) > 0
+impl HasJournal for Lab {
+    fn journal_entries(&self) -> &Journal {
+        &self.model.shared.journal
     }
 }
 

@@ -147,10 +147,19 @@ mod tests {
             (r"E'it\'s secret'", "e?"),
             ("$$secret$$", "?"),
             ("$a$ $$ secret' $a$", "?"),
+            ("$$ -- /* secret$$", "?"),
+            ("column$tag$, 'secret', $tag$secret$tag$", "column$tag$, ?, ?"),
             ("/* a /* nested */ secret */$1", " $1"),
         ] {
             let statement = Statement::from_sql(format!("INSERT INTO t VALUES ({value})").as_bytes());
             assert_eq!(*statement.text, format!("insert into t values ({shown})"));
+        }
+    }
+
+    #[test]
+    fn unterminated_value_is_not_shown() {
+        for sql in ["SELECT 'secret", r"SELECT E'\'secret", "SELECT $a$secret$b$"] {
+            assert!(!Statement::from_sql(sql.as_bytes()).text.contains("secret"), "{sql}");
         }
     }
 }

@@ -91,7 +91,7 @@ pub const TABLE: &[KeyBinding] = &[
         "switchover",
         Action(|m, v| Ok(HandoverCommand::Switchover(selected_node_name(m, v)?).into())),
     )
-    .help("planned switchover to this standby: no WAL is lost"),
+    .help("planned switchover to this standby: only unlogged tables lose rows"),
     Node.new_binding(&[C('F')], "follow", Open(FollowWindow::open))
         .help("repoint this standby to another upstream"),
     Node.new_binding(&[C('a')], "add", Action(add_standby))

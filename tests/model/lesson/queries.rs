@@ -2,12 +2,14 @@
 
 use replab_model::cluster::command::action::{Action, SqlRights};
 use replab_model::cluster::command::{CommandOrigin, PowerAction, Sql};
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::vocabulary::ids::OpId;
 
 use super::{Lab, name, rows};
+use crate::support::journal::{HasJournal as _, accepted, refusal_of, result_of};
 
 #[test]
 fn sql_expected_to_be_rejected_fails_if_it_runs() {
@@ -127,14 +129,10 @@ fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
         );
     }
 
-    let text: Vec<&str> = lab
-        .model
-        .shared
-        .journal
-        .entries_since(before - 1)
-        .map(|entry| entry.text.as_str())
-        .collect();
-    assert_eq!(text, ["sql s1 SELECT 1", "s1 answers: 7"]);
+    let entries: Vec<_> = lab.model.shared.journal.entries_since(before - 1).collect();
+    let kinds: Vec<_> = entries.iter().map(|entry| entry.kind.clone()).collect();
+    assert_eq!(kinds, [accepted("sql s1 SELECT 1"), result_of("sql s1 SELECT 1")]);
+    assert!(entries[1].text.contains('7'));
 }
 
 #[test]
@@ -210,12 +208,7 @@ fn a_session_runs_in_the_background_and_is_kept() {
     assert_eq!(lab.script().at, 1, "the lesson continues while it runs");
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "running");
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), CommandOrigin::User));
-    let refused = lab
-        .model
-        .shared
-        .journal
-        .entries()
-        .any(|e| e.text.contains("session a still runs its last statement"));
+    let refused = lab.model.last_kind() == refusal_of("sql p:a SELECT 1");
     assert!(refused && lab.actions.len() == 1, "one statement at a time");
     lab.answer(SqlResult {
         session_state: SessionState::InTransaction,
@@ -269,15 +262,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     assert_eq!(word(&lab), "in_transaction");
     lab.msg(ended());
     assert_eq!(word(&lab), "closed");
-    let text = |lab: &Lab| {
-        lab.model
-            .shared
-            .journal
-            .entries()
-            .filter(|e| e.text.contains("s1 has ended the session a: FATAL"))
-            .count()
-    };
-    assert_eq!(text(&lab), 1);
+    assert_eq!(lab.model.count(&EntryKind::SessionEnded), 1);
     let (id, opens) = ask(&mut lab);
     assert!(opens, "another one of that name");
     lab.done(id, Ok(open()));
@@ -292,7 +277,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
             ..SqlResult::default()
         })),
     );
-    assert_eq!((word(&lab), text(&lab)), ("closed", 1));
+    assert_eq!((word(&lab), lab.model.count(&EntryKind::SessionEnded)), ("closed", 1));
 }
 
 /// A server that terminates a session gives a reason; when a connection just closes, the cause is unknown.

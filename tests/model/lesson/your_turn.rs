@@ -2,13 +2,14 @@
 
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::command::{Command, CommandOrigin, PowerAction};
-use replab_model::cluster::journal::Tone;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Msg, OpOutput, Playback};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::work::verdict::Verification;
 use replab_model::lessons::script::StepProgress;
 
 use super::{Lab, name};
+use crate::support::journal::HasJournal as _;
 
 const FREEZE: &str = r#"
 [[step]]
@@ -287,13 +288,8 @@ fn solution_skips_completed_steps() {
         lab.actions.last().map(|(_, action)| action.clone()),
         Some(Action::Power(PowerAction::Freeze, name("p")))
     );
-    let text = lab
-        .model
-        .shared
-        .journal
-        .entries()
-        .find(|entry| entry.text.contains("continues without `freeze s1`"));
-    assert_eq!(text.map(|entry| entry.tone), Some(Tone::Plain));
+    let skipped = EntryKind::Skipped(vec!["freeze s1".parse().unwrap()]);
+    assert_eq!(lab.model.tones(&skipped), [Tone::Plain]);
 }
 
 /// Another failover would only lose more.

@@ -1,10 +1,12 @@
 //! The archive, from samples and listings alone: holes, how far a restore gets, warnings, faults and the size limit.
 
+use insta::assert_snapshot;
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
 use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
 use replab_model::cluster::archive::segment::{SEGMENT_BYTES as MB, Segment};
 use replab_model::cluster::command::ArchiveAction;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
 use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::lessons::condition::Condition;
@@ -12,6 +14,8 @@ use replab_pg::archive::{archive_command, command_kind};
 
 use super::*;
 use crate::screens::{picture, view};
+use crate::support::journal::{HasJournal as _, refusal_of};
+use crate::support::simulated::journals;
 
 fn archiver(command: CommandKind, waiting: u64, is_failing: bool) -> ArchiverSample {
     let failing_file = is_failing.then(|| "000000010000000000000005".to_owned());
@@ -292,7 +296,7 @@ fn failing_archiver_of_the_user_is_a_warning() {
     }
 
     assert_eq!(
-        lab.log_count("p can't archive 000000010000000000000005"),
+        lab.count(&EntryKind::Archiver(name("p"))),
         2,
         "at first, and when pg_wal has grown"
     );
@@ -309,13 +313,10 @@ fn failing_archiver_of_the_user_is_a_warning() {
         "its archive is elsewhere"
     );
     lab.command("archive fail");
-    assert!(
-        lab.last_message().contains("archive_command of its own"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("archive fail"));
     lab.observe_archiver(6 * MB, archiver(CommandKind::Other, 0, false));
-    assert!(lab.logged("p archives again") && lab.header_text().contains("no faults"));
+    assert!(lab.has(EntryKind::Archiver(name("p")), Tone::Good) && lab.header_text().contains("no faults"));
+    assert_snapshot!(journals());
 }
 
 /// An empty command, or one that isn't found, leaves no trace in `pg_stat_archiver`.
@@ -336,8 +337,9 @@ fn archiver_without_progress_is_stalled() {
         }
 
         lab.assert_archive(&format!("archiver(p) = {state}"));
-        assert_eq!(lab.logged("archiving on p is stalled"), progress == 0);
+        assert_eq!(lab.has(EntryKind::Archiver(name("p")), Tone::Warn), progress == 0);
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -346,9 +348,9 @@ fn segments_from_before_archiving_began_make_no_hole() {
     lab.observe_archiver(20 * MB, archiver(CommandKind::Lab, 0, false));
     lab.list_store(listing(&[(1, 12, 14)], &[]));
     lab.list_store(listing(&[(1, 7, 8), (1, 12, 14)], &[]));
-    assert_eq!(lab.log_count("the archive has a hole"), 0);
+    assert_eq!(lab.count(&EntryKind::ArchiveHole), 0);
     lab.list_store(listing(&[(1, 7, 11), (1, 13, 14)], &[]));
-    assert_eq!(lab.log_count("the archive has a hole"), 1);
+    assert_eq!(lab.count(&EntryKind::ArchiveHole), 1);
 }
 
 #[test]
@@ -362,8 +364,8 @@ fn heal_ends_archive_faults_but_leaves_other_holes() {
     });
     lab.assert_archive("faults = 2");
     lab.assert_archive("archive_holes = 3");
-    assert_eq!(lab.log_count("the archive has a hole"), 1);
-    assert!(lab.logged("2 segments are missing, from 000000010000000000000008 on"));
+    assert_eq!(lab.count(&EntryKind::ArchiveHole), 1);
+    assert!(lab.has(EntryKind::ArchiveHole, Tone::Bad));
     let action = |effect: Effect| {
         if let Effect::Run(_, Action::Archive(action)) = effect {
             Some(action)
@@ -376,13 +378,14 @@ fn heal_ends_archive_faults_but_leaves_other_holes() {
         actions,
         [ArchiveAction::SetBroken(name("p"), false), ArchiveAction::PutBack(lost)]
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn newer_timeline_than_the_primarys_is_a_warning() {
     let mut lab = lab_with_six_segments();
     lab.list_store(with_backup(listing(&[(1, 3, 7), (2, 5, 6)], &[5 * MB + 99]), "a", 1, 3));
-    assert!(lab.logged("the archive has a timeline 2 that isn't the primary's"));
+    assert!(lab.has(EntryKind::ForeignArchiveTimeline, Tone::Warn));
     assert!(
         lab.header_text().contains("foreign timeline 2"),
         "{}",
@@ -393,6 +396,7 @@ fn newer_timeline_than_the_primarys_is_a_warning() {
         lab.archive_reach(),
         "restorable up to 00:05; 10 acknowledged writes are newer"
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -419,7 +423,8 @@ fn store_is_full_at_its_limit_and_below_the_disk_floor() {
     lab.command("archive limit 1GB");
     assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(false)));
     lab.msg(Msg::Observed(Observation::Disk(Some(MB))));
-    assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(true)) && lab.logged("the disk has less than 1.0 GB free"));
+    assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(true)) && lab.has(EntryKind::ArchiveSpace, Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 #[test]

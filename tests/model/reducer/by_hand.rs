@@ -1,11 +1,16 @@
 //! Changes that no command made: the lab derives roles, upstreams and histories from samples.
 
+use insta::assert_snapshot;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
+use replab_model::vocabulary::terms::WalStatus;
 use replab_observe::addresses::AddressBook;
 use replab_pg::conninfo::{Conninfo, without_passwords};
 
 use super::slots::slot;
 use super::*;
+use crate::support::journal::HasJournal as _;
+use crate::support::simulated::journals;
 
 const RULE: &str = "ANY 1 (s1, s2)";
 
@@ -145,7 +150,7 @@ fn a_promotion_beside_a_running_primary_is_a_split_brain_until_the_rewind() {
         lab.model.first_group().split_brain_primaries(),
         Some(vec![&name("s1"), &name("p")])
     );
-    assert_eq!(lab.log_count("is a primary too"), 1);
+    assert_eq!(lab.count(&EntryKind::SecondPrimary(name("p"))), 1);
 
     // The other way round: the promoted node is rewound, and the old primary is the only one again.
     lab.wait_ms(600);
@@ -161,7 +166,8 @@ fn a_promotion_beside_a_running_primary_is_a_split_brain_until_the_rewind() {
         (&Some(name("p")), None)
     );
     assert!(!group.has_other_history_than_primary(group.node(&name("s1")).unwrap()));
-    assert!(lab.logged("s1 was rewound by pg_rewind"));
+    assert!(lab.has(EntryKind::DataReplaced(name("s1")), Tone::Plain));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -204,7 +210,7 @@ fn an_unknown_address_is_shown_as_unknown_and_reported_once() {
     assert_eq!(
         (
             upstream_of(&lab, "s2"),
-            lab.log_count("names relay:1, which is unknown to the lab")
+            lab.count(&EntryKind::UpstreamChanged(name("s2")))
         ),
         (None, 1)
     );
@@ -213,6 +219,7 @@ fn an_unknown_address_is_shown_as_unknown_and_reported_once() {
         (status.name, status.link, status.behind),
         (name("s2"), LinkStatus::Unseen, None)
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -284,8 +291,9 @@ fn lost_slot_names_the_standby_that_is_configured_to_use_it() {
             },
         );
     }
-    assert!(lab.logged("the slot mine on p is lost: the standby s1 can't use this slot any more. `rejoin s1`"));
-    assert!(lab.logged("the slot s1 on p is lost: it can't be used any more, and no standby of p streams from it"));
+    assert!(lab.has(EntryKind::SlotStatus("mine".into(), WalStatus::Lost), Tone::Bad));
+    assert!(lab.has(EntryKind::SlotStatus("s1".into(), WalStatus::Lost), Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 #[test]

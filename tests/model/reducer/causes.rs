@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use replab_model::cluster::command::WhyCommand;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
 use replab_model::cluster::nodes::sample::{LogOrigin, ServerProcess};
 use replab_model::diagnosis::explanation::Diagnosis;
@@ -9,7 +10,9 @@ use replab_ui::windows::why::WhyWindow;
 
 use super::by_hand::{following, lab};
 use super::*;
+use crate::support::journal::{HasJournal as _, result_of};
 use crate::support::screen::{picture, view};
+use crate::support::simulated::journals;
 
 const NO_ENTRY: &str = "could not connect to the primary server: connection to server at \"127.0.0.1\", port 5432 failed: \
     FATAL:  no pg_hba.conf entry for replication connection from host \"127.0.0.1\", user \"replab_repl\", no encryption";
@@ -67,19 +70,20 @@ fn healthy_lab() -> Lab {
 fn cause_is_reported_within_two_seconds_and_again_only_when_it_changes() {
     let mut lab = healthy_lab();
     lab.refuse_s1(NO_ENTRY, 1_500);
-    assert_eq!(lab.log_count("No line in the pg_hba.conf of p admits replab_repl"), 1);
+    assert_eq!(lab.count(&EntryKind::Cause(name("s1"))), 1);
 
     lab.refuse_s1(&NO_ENTRY.replace("5432", "6543"), 60_000);
-    assert_eq!(lab.log_count("PostgreSQL: \""), 1);
+    assert_eq!(lab.count(&EntryKind::Cause(name("s1"))), 1);
 
     lab.refuse_s1(NO_SLOT, 250);
-    assert!(lab.last_message().contains("The primary_slot_name of s1 is one"));
+    assert_eq!(lab.last_kind(), EntryKind::Cause(name("s1")));
 
     for _ in 0..10 {
         lab.refuse_s1(NO_ENTRY, 500);
         lab.refuse_s1(NO_SLOT, 500);
     }
-    assert_eq!(lab.log_count("PostgreSQL: \""), 3, "errors that alternate");
+    assert_eq!(lab.count(&EntryKind::Cause(name("s1"))), 3, "errors that alternate");
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -89,11 +93,11 @@ fn unknown_error_is_quoted_with_its_detail() {
     lab.logs("s1", [LogLine::new("DETAIL", "It rose at six.")]);
     lab.wait_ms(1_000);
 
-    let expected = "s1 doesn't stream from p. PostgreSQL: \"the moon is full; It rose at six.\"";
-    assert_eq!(lab.last_message(), expected);
+    assert_eq!(lab.last_kind(), EntryKind::Cause(name("s1")));
     let problem = &lab.problems("s1")[0];
     assert_eq!(problem.cause, "other-error");
     assert_eq!(problem.evidence, ["FATAL: the moon is full", "DETAIL: It rose at six."]);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -109,7 +113,7 @@ fn error_that_the_lab_has_caused_is_not_reported() {
 
     lab.command_ok("heal");
     lab.wait_ms(2_000);
-    assert!(!lab.logged("PostgreSQL: \""));
+    assert_eq!(lab.count(&EntryKind::Cause(name("s1"))), 0);
 }
 
 #[test]
@@ -151,10 +155,11 @@ fn failed_start_after_a_stop_is_not_a_clean_stop() {
         lab.wait_ms(100);
         lab.wait_ms(2_000);
 
-        assert_eq!(lab.log_count("s1 was shut down cleanly, by hand"), 1, "{order}");
-        assert_eq!(lab.log_count(TARGET_NOT_REACHED), 1, "{order}");
+        assert!(lab.has(EntryKind::Exited(name("s1")), Tone::Warn), "{order}");
+        assert_eq!(lab.count(&EntryKind::Cause(name("s1"))), 1, "{order}");
         assert_eq!(lab.causes("s1"), ["target-not-reached"], "{order}");
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -234,16 +239,13 @@ fn explanations_have_only_holes_that_can_be_filled() {
 fn why_shows_state_evidence_explanation_and_next_step() {
     let mut lab = healthy_lab();
     lab.command("why s1");
-    assert_eq!(lab.last_message(), "s1 is healthy: it streams from p, and replays");
+    assert_eq!(lab.last_kind(), result_of("why s1"));
 
     lab.refuse_s1(NO_ENTRY, 1_500);
     lab.command("heal");
-    assert!(lab.last_message().contains("but s1 doesn't stream from p"));
+    assert_eq!(lab.last_kind(), result_of("heal"));
     lab.command("why");
-    assert!(
-        lab.last_message()
-            .contains("Fix: `p$ echo 'host replication replab_repl 127.0.0.1/32")
-    );
+    assert_eq!(lab.last_kind(), result_of("why"));
 
     let mut view = view();
     view.windows.push(Box::new(WhyWindow::new(WhyCommand::Cluster)));
@@ -253,6 +255,7 @@ fn why_shows_state_evidence_explanation_and_next_step() {
             picture(&lab.model, &view, (width, height))
         );
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -265,12 +268,12 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
         lab.model.shared.script = Some(script);
 
         lab.refuse_s1(NO_ENTRY, 3_000);
-        assert_eq!(lab.logged("pg_hba.conf"), hints == 0);
+        assert_eq!(lab.has(EntryKind::Cause(name("s1")), Tone::Warn), hints == 0);
         assert_eq!(picture(&lab.model, &view(), (80, 24)).contains("pg_hba"), hints == 0);
 
         lab.command("why s1");
         lab.command("why");
-        assert!(lab.logged("pg_hba.conf"));
+        assert!(lab.mentions("pg_hba.conf"));
         let script = lab.model.shared.script.as_ref().unwrap();
         let recorded: usize = script.learner.steps.values().map(|record| record.hints).sum();
         assert_eq!((script.hints_taken, recorded), (hints, hints));

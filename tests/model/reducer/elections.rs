@@ -1,8 +1,10 @@
 //! Failovers: when one begins, who is asked, and what is fenced.
 
+use insta::assert_snapshot;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::failover::detector::{FailoverCause, Probe};
 use replab_model::cluster::failover::handover::HandoverKind;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
 use replab_model::vocabulary::ids::OpId;
@@ -10,7 +12,8 @@ use replab_model::{Lsn, NodeName, Stamp};
 
 use super::slots::slot;
 use super::{BOTH, actions, answer, asked_both, dies, primary, refuses, watched};
-use crate::support::simulated::{Lab, name};
+use crate::support::journal::{HasJournal as _, accepted, failure_of, refusal_of};
+use crate::support::simulated::{Lab, journals, name};
 
 /// The node fenced by the only action, a poll of the standbys.
 fn fenced(effects: &[Effect]) -> Option<NodeName> {
@@ -90,7 +93,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
         lab.model.first_group().node(&name("s1")).unwrap().upstream,
         Some(name("s2"))
     );
-    assert!(lab.logged("from the last good probe to the first acknowledged write (detection"));
+    assert!(lab.has(EntryKind::HandoverTimings, Tone::Good));
     assert_eq!(
         lab.model
             .first_group()
@@ -101,6 +104,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
         [(1, None), (2, Some(1))]
     );
     assert_eq!(lab.model.first_group().unsafe_election, None);
+    assert_snapshot!(journals());
 }
 
 /// The writer was paused, so no client waited.
@@ -132,7 +136,8 @@ fn a_paused_writer_is_no_outage() {
     lab.msg(Msg::FirstAck(name("s2")));
     let split = lab.model.first_group().handovers.last().unwrap().phase_times();
     assert_eq!((split.rto_ms, split.first_ack_ms), (None, None));
-    assert!(lab.logged("because the writer was paused") && !lab.logged("to the first acknowledged write"));
+    assert!(lab.has(EntryKind::HandoverTimings, Tone::Good));
+    assert_snapshot!(journals());
 }
 
 /// p's end is noticed in this way.
@@ -270,24 +275,25 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
         matches!(actions(&effects)[0], Action::PollStandbys { after_ms: 250, .. }),
         "it asks again"
     );
-    assert!(lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"));
+    assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
     let waiting: replab_model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
     assert!(waiting.holds_with_value(lab.model.first_group()).0);
     lab.command("auto-failover off");
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(lab.logged("failed: automatic failover was switched off") && lab.model.shared.ops.is_empty());
+    assert!(lab.has(failure_of("failover"), Tone::Bad) && lab.model.shared.ops.is_empty());
 
     // By hand it isn't waited for; with a loss allowed it continues, and the guarantee doesn't cover what is lost.
     lab.command("kill p");
     lab.done(id + 1, Ok(OpOutput::Plain));
     lab.command("failover");
     lab.done(id + 2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(lab.logged("s1 is missing. `failover allow-loss` continues without them"));
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
     lab.command("failover allow-loss");
     let effects = lab.done(id + 3, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")));
     lab.msg(Msg::Reached(OpId(id + 3), Milestone::Open(name("s2"))));
     assert!(lab.model.first_group().unsafe_election.is_some());
+    assert_snapshot!(journals());
 }
 
 /// An automatic failover under ANY 1 whose election waits for s1; its operation.
@@ -311,11 +317,7 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     assert_eq!(fenced(&refuses(&mut lab)), None);
     let id = lab.model.shared.next_op - 1;
     assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it waits, and leaves p alone");
-    assert!(
-        lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
     let effects = asked_both(&mut lab, id, 90);
     assert_eq!(fenced(&effects), Some(name("p")));
     assert!(matches!(
@@ -338,11 +340,7 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     refuses(&mut lab);
     assert_eq!(fenced(&asked_both(&mut lab, id, 90)), Some(name("p")));
     assert_eq!(fenced(&asked_s2(&mut lab, id)), None);
-    assert!(
-        lab.logged("the election waits for s1: p is fenced, and only 1 of the 2 required standbys answered"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
 
     // One that is just being killed by order is fenced with the only question.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
@@ -354,6 +352,7 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
         matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s2")),
         "{effects:?}"
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -364,19 +363,12 @@ fn rejected_manual_failover_fences_nothing() {
     lab.done(1, Ok(OpOutput::Plain));
     assert_eq!(fenced(&lab.command("failover")), None);
     assert!(actions(&asked_s2(&mut lab, 2)).is_empty());
-    assert!(
-        lab.logged("failover failed: only 1 of the 2 required standbys answered. s1 is missing."),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
     assert_eq!(fenced(&lab.command("failover")), None);
     assert_eq!(fenced(&asked_both(&mut lab, 3, 90)), Some(name("p")));
     asked_s2(&mut lab, 3);
-    assert!(
-        lab.logged("failover failed: p is fenced, and only 1 of the 2 required standbys answered"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -420,9 +412,9 @@ fn manual_promotion_ends_a_waiting_election() {
 
 #[test]
 fn manual_promotion_is_rejected_during_a_handover() {
-    let refused = |lab: &mut Lab, why: &str| {
-        assert!(lab.command("promote s2").is_empty(), "{why}");
-        assert!(lab.last_message().contains(why), "{}", lab.last_message());
+    let refused = |lab: &mut Lab| {
+        assert!(lab.command("promote s2").is_empty());
+        assert_eq!(lab.last_kind(), refusal_of("promote s2"));
     };
     let mut lab = Lab::with(None);
     assert!(
@@ -430,38 +422,32 @@ fn manual_promotion_is_rejected_during_a_handover() {
         "{}",
         lab.last_message()
     );
-    refused(&mut lab, "`switchover s1` is in progress");
+    refused(&mut lab);
 
     // An election that doesn't wait (any more).
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
-    refused(&mut lab, "`failover` is in progress");
+    refused(&mut lab);
     let id = lab.model.shared.next_op - 1;
     asked_s2(&mut lab, id);
     asked_both(&mut lab, id, 90);
-    refused(&mut lab, "`failover` is in progress");
+    refused(&mut lab);
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn a_loss_may_be_allowed_while_the_election_waits() {
     for allowed in ["failover allow-loss", "auto-failover on timeout 3s allow-loss"] {
         let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
-        assert!(
-            lab.logged("could be lost (`failover allow-loss` continues without them)"),
-            "{}",
-            lab.last_message()
-        );
+        assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
         lab.command("failover");
-        assert!(
-            lab.last_message().contains("is in progress"),
-            "waiting for the same once more brings nothing"
-        );
+        assert_eq!(lab.last_kind(), refusal_of("failover"));
         assert!(
             matches!(actions(&asked_s2(&mut lab, id))[0], Action::PollStandbys { .. }),
             "it keeps waiting"
         );
         lab.command(allowed);
-        assert!(!lab.last_message().contains("in progress"), "{}", lab.last_message());
+        assert_eq!(lab.last_kind(), accepted(allowed));
         assert_eq!(lab.model.shared.ops.len(), 1, "the same election continues");
         let effects = asked_s2(&mut lab, id);
         assert!(
@@ -483,7 +469,8 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
         lab.model.first_group().waiting_election().unwrap().waits_for,
         ["s1", "s2"]
     );
-    assert!(!lab.logged("continues without them"));
+    assert!(!lab.mentions("allow-loss"));
+    assert_snapshot!(journals());
 }
 
 #[test]

@@ -1,25 +1,29 @@
 //! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
 
+use insta::assert_snapshot;
 use replab_model::Fault;
 use replab_model::cluster::command::action::Action;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, Msg, OpOutput, Platform};
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::replication::status::LinkStatus;
 
 use super::{brought_up, last_faults, primary};
-use crate::support::simulated::{Lab, name};
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name};
 
 #[test]
 fn lost_engine_disables_actions_that_need_it() {
     let mut lab = Lab::with(None);
     lab.msg(Msg::Observed(Observation::Engine(Some("no answer".into()))));
     assert!(lab.command("kill p").is_empty());
-    assert!(lab.last_message().contains("engine doesn't answer"));
+    assert_eq!(lab.last_kind(), refusal_of("kill p"));
     lab.msg(Msg::Observed(Observation::Engine(None)));
     let gone = lab.model.groups[0].fault_log.last().unwrap();
     assert_eq!((gone.kind.as_str(), gone.to.is_some()), ("engine-lost", true));
     assert!(!lab.command("kill p").is_empty());
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -145,17 +149,12 @@ fn unsupported_freeze_is_rejected_up_front() {
     }
 
     lab.done(0, Ok(up));
-    assert!(
-        lab.model
-            .shared
-            .journal
-            .entries()
-            .any(|e| e.text == format!("nodes can't be frozen here: {why}"))
-    );
+    assert!(lab.has(EntryKind::Platform, Tone::Warn) && lab.mentions(why));
     lab.observe_both("");
     assert!(lab.command("freeze s1").is_empty());
-    assert!(lab.last_message().contains(why), "{}", lab.last_message());
+    assert_eq!(lab.last_kind(), refusal_of("freeze s1"));
     assert!(!lab.command("kill s1").is_empty(), "other commands are still accepted");
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -164,55 +163,53 @@ fn direct_links_have_no_faults_and_say_why() {
     lab.model.shared.platform.direct_links = Some("a firewall".into());
     for text in ["cut p s1", "isolate s1", "slow p s2 80ms"] {
         assert!(lab.command(text).is_empty());
-        assert!(
-            lab.last_message().contains("they are direct: a firewall"),
-            "{}",
-            lab.last_message()
-        );
+        assert_eq!(lab.last_kind(), refusal_of(text));
     }
 
     assert!(!lab.command("cut client p").is_empty(), "clients are on this side");
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn impossible_faults_are_rejected_with_a_reason() {
     let mut lab = Lab::with(None);
-    for (text, why) in [
-        ("kill s9", "there is no node s9; the nodes are p, s1, s2"),
-        ("thaw s1", "s1 is not frozen"),
-        ("start s1", "s1 is already running"),
-        ("promote p", "p is already a primary"),
-        ("follow p s1", "p is a primary"),
-        ("follow s1 s1", "can't follow itself"),
-        ("remove p", "p is the primary"),
-        ("add s1", "node s1 already exists"),
-        ("cut p s9", "there is no node s9"),
-        ("isolate s9", "there is no node s9"),
-        ("cut p p", "p has no link to itself"),
-        ("cut p s1 | p", "p has no link to itself"),
-        ("refuse p -> s1", "`refuse s1 -> p`"),
-        ("refuse p -> client", "`refuse client -> p`"),
-        ("heal s1", "nothing is wrong with any link of s1"),
-        ("heal client p", "nothing is wrong with the link between client and p"),
-        ("replay resume s1", "not paused"),
-        ("heartbeat on", "already on"),
+    for text in [
+        "kill s9",
+        "thaw s1",
+        "start s1",
+        "promote p",
+        "follow p s1",
+        "follow s1 s1",
+        "remove p",
+        "add s1",
+        "cut p s9",
+        "isolate s9",
+        "cut p p",
+        "cut p s1 | p",
+        "refuse p -> s1",
+        "refuse p -> client",
+        "heal s1",
+        "heal client p",
+        "replay resume s1",
+        "heartbeat on",
     ] {
         assert!(lab.command(text).is_empty(), "{text} was let through");
-        assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
+        assert_eq!(lab.last_kind(), refusal_of(text));
     }
+    assert_snapshot!(journals());
 }
 
 /// Faults belong to pairs: whether one follows the other now doesn't matter.
 #[test]
 fn a_fault_may_come_before_its_link() {
-    for (text, fault) in [
-        ("cut s1 s2", "cut"),
-        ("cut s1 -> s2", "cut"),
-        ("cut s1 | s2", "cut"),
-        ("refuse s1 s2", "refused"),
-        ("refuse s2 -> s1", "refused"),
-        ("slow s1 s2 80ms", "slowed by 80ms"),
-        ("throttle s2 -> s1 1MB/s", "limited to 1MB/s"),
+    for text in [
+        "cut s1 s2",
+        "cut s1 -> s2",
+        "cut s1 | s2",
+        "refuse s1 s2",
+        "refuse s2 -> s1",
+        "slow s1 s2 80ms",
+        "throttle s2 -> s1 1MB/s",
     ] {
         let mut lab = Lab::with(None);
         let effects = lab.command(text);
@@ -225,13 +222,10 @@ fn a_fault_may_come_before_its_link() {
         assert!(links.has_fault(&s1, &s2), "{text}");
         assert!(lab.command(text).is_empty(), "it is so already");
         lab.done(id.0, Ok(OpOutput::Plain));
-        let words = lab.last_message();
-        assert!(
-            words.contains("has no connection now") && words.contains(&format!("will be {fault}")),
-            "{text}: {words}"
-        );
+        assert_eq!(lab.last_kind(), result_of(text));
         assert_eq!(lab.model.first_group().faults().len(), 1, "{text}");
         lab.command("heal s1 s2");
         assert!(lab.model.first_group().faults().is_empty(), "{text}");
     }
+    assert_snapshot!(journals());
 }

@@ -1,5 +1,6 @@
 //! What happens to guarantees and rows when another server takes over.
 
+use insta::assert_snapshot;
 use replab_model::Stamp;
 use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
 use replab_model::cluster::messages::{HandoverResult, Milestone, Msg, OpOutput};
@@ -9,7 +10,8 @@ use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 use replab_model::vocabulary::ids::OpId;
 
 use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
-use crate::support::simulated::{Lab, name, standby};
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name, standby};
 
 fn writes(lab: &mut Lab, first: u64, last: u64) {
     let range = IdRange { client: 1, first, last };
@@ -162,14 +164,7 @@ fn unsafe_election_voids_only_earlier_guarantees() {
             "{command}"
         );
 
-        assert!(
-            lab.last_message().starts_with("4 acknowledged writes are ")
-                && lab
-                    .last_message()
-                    .contains(&format!(". No guarantee was broken: {sound}")),
-            "{}",
-            lab.last_message()
-        );
+        assert_eq!(lab.last_kind(), result_of("verify"));
 
         assert_eq!(
             verdict(&mut lab, "s1", &[(1, 10)]),
@@ -209,6 +204,7 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         // It stays on record until the next reset.
         assert_eq!(lab.model.first_group().unsafe_election.as_deref(), Some(why));
     }
+    assert_snapshot!(journals());
 }
 
 /// The new primary's rule doesn't cover writes acknowledged by the old one, whether in flight during the handover or
@@ -326,17 +322,10 @@ fn several_nodes_rejoin_concurrently() {
     lab.command("rejoin p");
     lab.command("rejoin s2");
     assert_eq!(lab.model.shared.ops.len(), 2, "{}", lab.last_message());
-    let refused = [
-        ("rejoin p", "`rejoin p` is in progress"),
-        ("start s2", "`rejoin s2` is in progress"),
-        ("failover", "is in progress"),
-        ("switchover s2", "is in progress"),
-    ];
 
-    for (command, why) in refused {
+    for command in ["rejoin p", "start s2", "failover", "switchover s2"] {
         lab.command(command);
-        let last = lab.last_message();
-        assert!(last.starts_with(command) && last.contains(why), "{command}: {last}");
+        assert_eq!(lab.last_kind(), refusal_of(command));
     }
 
     // It runs for a while meanwhile, as the standby that it is to be.
@@ -345,11 +334,7 @@ fn several_nodes_rejoin_concurrently() {
         NodeObservation::State(NodeState::Running),
     )));
     lab.command("promote s2");
-    assert!(
-        lab.last_message().contains("`rejoin s2` is in progress"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("promote s2"));
     let before = lab.model.shared.journal.total_entries_written();
     lab.command("heal");
     let reported: Vec<_> = lab
@@ -372,11 +357,8 @@ fn several_nodes_rejoin_concurrently() {
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("start s2");
     lab.command("start s2");
-    assert!(
-        lab.last_message().contains("`start s2` is in progress"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("start s2"));
+    assert_snapshot!(journals());
 }
 
 /// What chaos does next to bring a lab back.

@@ -1,9 +1,13 @@
 //! Which history each node is on, when timeline IDs are ambiguous.
 
+use insta::assert_snapshot;
 use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::ledger::WriteIds;
 
 use super::*;
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::journals;
 
 fn on(timeline: u32, sample: Sample) -> Sample {
     Sample { timeline, ..sample }
@@ -78,9 +82,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
         (line(&lab, "s1"), line(&lab, "s2")),
         ("1 of p, 2 of s1".to_owned(), "1 of p, 2 of s2".to_owned())
     );
-    assert!(lab.logged(
-        "s2 is a primary on timeline 2 (s1 started another timeline 2: two histories with one number), forked off at"
-    ));
+    assert!(lab.has(result_of("promote s2"), Tone::Warn));
     assert_eq!(line(&lab, "p"), "1 of p");
     assert!(
         diverged(&lab, "s1") && !diverged(&lab, "p"),
@@ -89,15 +91,9 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
     lab.command("fence s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.command("rejoin s1 rewind");
-    assert!(
-        lab.last_message()
-            .contains("pg_rewind would confuse the timelines: timeline 2 of s1"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("rejoin s1 rewind"));
     let effects = lab.command("rejoin s1");
-    let text = "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
-    assert!(lab.logged(text), "{}", lab.last_message());
+    assert!(lab.has(EntryKind::TimelineIdClash, Tone::Warn));
     assert!(
         histories(&effects).divergence(2, 2).is_err(),
         "neither streamed nor rewound"
@@ -120,6 +116,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
         histories(&effects).divergence(1, 2),
         Ok(Divergence::SourceSwitched(Some(Lsn(100))))
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -127,18 +124,9 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
     let mut lab = two_promoted();
     assert_eq!(line(&lab, "c"), "1 of p, 2 of s1");
     lab.command("follow c s2");
-    assert!(
-        lab.last_message()
-            .contains("c has diverged from s2: their histories have forked; `rejoin c`"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("follow c s2"));
     lab.command("follow all s2");
-    assert!(
-        lab.last_message().contains("every eligible standby already follows s2"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("follow all s2"));
 
     // It streams well, and yet from the wrong one.
     lab.observe("s1", on(2, primary("", &[("c", "async", 100)], 0)));
@@ -152,6 +140,7 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
             .nodes_ahead_with_lead_bytes(&name("s2"))
             .is_empty()
     );
+    assert_snapshot!(journals());
 }
 
 /// A standby repointed outside the lab to another primary may stream indefinitely without being a copy of ours.
@@ -163,14 +152,7 @@ fn standby_streaming_another_history_is_diverged() {
     rejoined(&mut lab, "s1", "s2", RejoinedBy::Rebuilt);
     lab.observe("s1", on(2, standby(110)));
     lab.observe("c", on(2, standby(110)));
-    let text = lab
-        .model
-        .shared
-        .journal
-        .entries()
-        .filter(|e| e.text.starts_with("c has diverged from s1: timeline 2 of s1 and"));
-    assert_eq!(text.count(), 1);
-    assert!(!lab.logged("c can't follow"));
+    assert_eq!(lab.count(&EntryKind::Diverged(name("c"))), 1);
     assert_eq!(
         lab.model
             .first_group()
@@ -178,6 +160,7 @@ fn standby_streaming_another_history_is_diverged() {
             .link,
         LinkStatus::Forked
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -296,11 +279,8 @@ fn standby_too_far_ahead_is_reported_with_history_names() {
         name("s1"),
         NodeObservation::Log(lines),
     )));
-    assert_eq!(
-        lab.last_message(),
-        "s1 can't follow s2: s1 has replayed more of timeline 1 of p than s2 had when it started timeline 2. It still serves \
-         reads; `rejoin s1` fixes it"
-    );
+    assert_eq!(lab.last_kind(), EntryKind::Diverged(name("s1")));
+    assert_snapshot!(journals());
 }
 
 #[test]

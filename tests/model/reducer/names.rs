@@ -1,9 +1,13 @@
 //! Names in a synchronous rule that aren't simply those of standbys.
 
+use insta::assert_snapshot;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::sample::{ReceiverRow, SlotRow};
 
 use super::slots::slot;
 use super::*;
+use crate::support::journal::{HasJournal as _, failure_of, result_of};
+use crate::support::simulated::journals;
 
 /// A lab whose rule names the primary too, as one writes it to keep it over handovers.
 fn with_rule(rule: &str) -> Lab {
@@ -16,8 +20,7 @@ fn with_rule(rule: &str) -> Lab {
 fn a_rule_that_names_the_primary_counts_without_it() {
     let mut lab = Lab::with(None);
     lab.command("sync any 1 (p, s1, s2)");
-    assert!(lab.logged("p is the server itself, not one of its standbys: commits wait for the others of the rule"));
-    assert!(!lab.logged("never connects") && !lab.logged("no standby is called p"));
+    assert_eq!(lab.tones(&EntryKind::UnknownNameInRule), [Tone::Plain]);
     let lab = with_rule("ANY 1 (p, s1, s2)");
     assert_eq!(
         lab.model.first_group().describe_rule().text,
@@ -32,6 +35,7 @@ fn a_rule_that_names_the_primary_counts_without_it() {
             .text
             .starts_with("The rule asks for 1 standby but lists none: no commit can ever return.")
     );
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -46,19 +50,12 @@ fn commits_wait_for_no_primary() {
 fn unknown_name_blocks_nothing_if_enough_others_confirm() {
     let mut lab = Lab::with(None);
     lab.command("sync any 1 (s1, nobody)");
-    assert!(
-        lab.logged(
-            "no standby is called nobody: PostgreSQL accepts such a rule, and commits wait for the others alone"
-        )
-    );
+    assert!(lab.has(EntryKind::UnknownNameInRule, Tone::Warn));
     lab.command("sync any 2 (s1, nobody)");
-    assert!(lab.logged(
-        "no standby is called nobody: PostgreSQL accepts such a rule, and commits wait for a standby that never"
-    ));
+    assert!(lab.has(EntryKind::UnknownNameInRule, Tone::Warn));
     lab.command("sync first 1 (p)");
-    assert!(lab.logged(
-        "p is the server itself, not one of its standbys: without it the rule names fewer standbys than it asks for"
-    ));
+    assert!(lab.has(EntryKind::UnknownNameInRule, Tone::Warn));
+    assert_snapshot!(journals());
 }
 
 /// Both who can have confirmed a write answer, so the election is safe; with one of them it isn't.
@@ -87,7 +84,8 @@ fn an_election_needs_no_answer_of_the_primary_that_is_gone() {
     assert_eq!(lab.model.first_group().handovers[0].loss_risk, None);
     let mut lab = dead();
     lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(lab.logged("only 1 of the 2 required standbys answered. s1 is missing"));
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -163,16 +161,9 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
         0,
         "it came in between"
     );
-    let text = "Another connection to p is called S1 too, and PostgreSQL counts both. Which of them confirmed a commit isn't known. The \
-                rule doesn't guarantee such commits.";
-    assert!(
-        lab.model.first_group().describe_rule().text.ends_with(text),
-        "{}",
-        lab.model.first_group().describe_rule().text
-    );
+    assert_snapshot!("rule_with_a_namesake", lab.model.first_group().describe_rule().text);
     assert_eq!(guaranteed_between(&mut lab, [three(), both()], 21), 0, "and went");
-    assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
-    assert!(lab.logged("only standbys of the lab count for the rule of p again"));
+    assert_eq!(lab.tones(&EntryKind::ForeignSender), [Tone::Warn, Tone::Good]);
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 31), 10);
 
     // The metrics of s1 are its own all the while.
@@ -191,6 +182,7 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
         ),
         (Some(Lsn(60)), 1)
     );
+    assert_snapshot!(journals());
 }
 
 /// s1 is away, and its slot lies idle or is a subscription's: the connection with its name is something else.
@@ -240,15 +232,14 @@ fn standby_is_ambiguous_without_a_slot() {
     let sample = || fed(rule, &[("s1", 11, "sync", 60), ("s1", 99, "potential", 100)], &[]);
     let mut lab = Lab::with(None);
     assert_eq!(guaranteed_between(&mut lab, [sample(), sample()], 1), 0);
-    assert!(lab.logged(
-        "Several connections to p are called s1, and PostgreSQL counts all. Which of them is the standby s1 isn't known"
-    ));
+    assert!(lab.has(EntryKind::ForeignSender, Tone::Warn));
     let status = lab
         .model
         .first_group()
         .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "self-reported");
     assert_eq!((status.stages[0], status.sync_state), (None, None));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -263,7 +254,7 @@ fn an_asterisk_counts_whatever_connects() {
     let mut lab = Lab::with(None);
     let any = || sample("ANY 1 (*)");
     assert_eq!(guaranteed_between(&mut lab, [any(), any()], 1), 0);
-    assert!(lab.logged("pg_receivewal is connected to p too, and * counts it: a commit may be on no standby"));
+    assert!(lab.has(EntryKind::ForeignSender, Tone::Warn));
 
     // Listed by its name it is one that an election asks for, and never gets an answer of.
     let listed = || sample("ANY 1 (s1, pg_receivewal)");
@@ -280,6 +271,7 @@ fn an_asterisk_counts_whatever_connects() {
     };
     lab.observe("p", own());
     assert_eq!(guaranteed_between(&mut lab, [own(), own()], 21), 0);
+    assert_snapshot!(journals());
 }
 
 /// Every standby is frozen; these senders are there: name, process id, state of the rule. The nodes' own are those of
@@ -488,11 +480,7 @@ fn connected_receivers_are_not_reported_as_absent() {
         fed("", &[("recv", 99, "async", 100), ("s1", 11, "async", 100)], SLOTS),
     );
     lab.command("sync first 1 (recv)");
-    assert!(
-        !lab.logged("no standby is called") && !lab.logged("never connects"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.count(&EntryKind::UnknownNameInRule), 0);
 
     lab.done(
         1,
@@ -500,8 +488,7 @@ fn connected_receivers_are_not_reported_as_absent() {
             names: "FIRST 1 (recv)".into(),
         }),
     );
-    let words = "the rule is in force. A commit returns only after recv has flushed it.";
-    assert!(lab.last_message().starts_with(words), "{}", lab.last_message());
+    assert_eq!(lab.last_kind(), result_of("sync first 1 (recv)"));
 
     // What bears the server's own name counts, too.
     lab.observe("p", fed("FIRST 1 (p)", &[("p", 99, "sync", 100)], SLOTS));
@@ -514,6 +501,7 @@ fn connected_receivers_are_not_reported_as_absent() {
         (needs.as_str(), held, words.contains("p never counts")),
         ("another p", false, false)
     );
+    assert_snapshot!(journals());
 }
 
 /// What a dead server saw last says nothing about where its standbys went since.
@@ -553,11 +541,8 @@ fn a_standby_that_was_moved_is_no_impostor_on_the_dead_primary() {
         "{effects:?}"
     );
 
-    assert!(
-        lab.logged("s1 is elected") && !lab.logged("a connection called"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::Elected, Tone::Plain));
+    assert_snapshot!(journals());
 }
 
 /// Its old connection lives on behind a cut, and is its own.

@@ -1,8 +1,12 @@
 //! Who paused replay: the user, or PostgreSQL because a setting is lower than on the primary.
 
+use insta::assert_snapshot;
 use replab_model::Fault;
+use replab_model::cluster::journal::{EntryKind, Tone};
 
 use super::*;
+use crate::support::journal::{HasJournal as _, failure_of, refusal_of};
+use crate::support::simulated::journals;
 
 const LIMITS: [u64; 5] = [150, 40, 40, 0, 64];
 
@@ -70,9 +74,9 @@ fn automatic_pause_is_detected_from_log_or_settings() {
         "hot standby is not possible because of insufficient parameter settings",
     );
     assert_eq!(lab.model.first_group().faults(), [stopped()]);
-    assert!(lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p. PostgreSQL paused it"));
-    assert!(lab.command("replay resume s1").is_empty() && lab.last_message().contains("resumed, it would shut down"));
-    assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("`raise s1` first"));
+    assert!(lab.has(EntryKind::SettingBelowPrimary(name("s1")), Tone::Bad));
+    assert!(lab.command("replay resume s1").is_empty() && lab.last_kind() == refusal_of("replay resume s1"));
+    assert!(lab.command("promote s1").is_empty() && lab.last_kind() == refusal_of("promote s1"));
     assert!(raises(&lab.command("heal")));
     observe(&mut lab, 300, 300, false);
     assert!(
@@ -88,6 +92,7 @@ fn automatic_pause_is_detected_from_log_or_settings() {
     observe(&mut lab, 150, 150, false);
     observe(&mut lab, 300, 150, true);
     assert_eq!(lab.model.first_group().faults(), [stopped()]);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -104,8 +109,9 @@ fn a_standby_that_shuts_down_for_a_setting_is_raised_by_heal() {
         name("s1"),
         NodeObservation::State(NodeState::Exited(Some(1))),
     )));
-    assert!(lab.logged("s1 shuts down, because it can't replay: max_connections 150 < 300 on p. `raise s1`"));
+    assert!(lab.has(EntryKind::SettingBelowPrimary(name("s1")), Tone::Bad));
     assert!(raises(&lab.command("heal")));
+    assert_snapshot!(journals());
 }
 
 /// It would wait half a minute for a promotion that PostgreSQL refuses.
@@ -132,12 +138,9 @@ fn failover_skips_a_standby_that_stopped_replaying() {
         "{effects:?}"
     );
 
-    assert!(
-        lab.logged("s1 has the most WAL, but PostgreSQL can't promote it"),
-        "{}",
-        lab.last_message()
-    );
-    assert!(lab.logged("`raise s1`, then `failover`"));
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 /// s2 has replayed what p, which is gone, had when it logged that: today's primary has another value.
@@ -176,11 +179,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
         "hot standby is not possible because of insufficient parameter settings",
     );
 
-    assert!(
-        lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p."),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::SettingBelowPrimary(name("s1")), Tone::Bad));
 
     lab.observe(
         "s1",
@@ -229,6 +228,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
     lab.command("follow s1 s2");
     lab.done(3, Ok(OpOutput::Plain));
     assert_eq!(lab.model.first_group().faults(), [Fault::Down(name("p")), stopped()]);
+    assert_snapshot!(journals());
 }
 
 /// p starts with a higher value than s1, and its first sample is late, so the cause of the pause is still unknown.

@@ -1,11 +1,15 @@
 //! Delayed standbys and recovery targets: how they are shown, elected and healed.
 
+use insta::assert_snapshot;
 use replab_model::Fault;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::recovery::RecoveryTarget;
 use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
 
 use super::*;
 use crate::screens::{picture, view};
+use crate::support::journal::HasJournal as _;
+use crate::support::simulated::journals;
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -90,70 +94,32 @@ fn elect(rule: &str, command: &str, standbys: [(Kind, u64); 2]) -> (Lab, Option<
 #[test]
 fn election_prefers_an_undelayed_standby_only_among_equals() {
     use Kind::{AtTarget, Delayed, Plain};
-    for (rule, command, standbys, expected, reason) in [
-        (
-            "",
-            "failover",
-            [(Delayed, 100), (Plain, 100)],
-            Some("s2"),
-            "s1 has the same WAL, but is delayed by 1h",
-        ),
-        (
-            "FIRST 1 (s1)",
-            "failover",
-            [(Delayed, 100), (Plain, 100)],
-            Some("s2"),
-            "s1 has the same WAL",
-        ),
-        (
-            "",
-            "failover",
-            [(Delayed, 100), (Plain, 99)],
-            Some("s1"),
-            "is no longer a delayed copy",
-        ),
-        (
-            "",
-            "failover",
-            [(Delayed, 100), (Delayed, 100)],
-            Some("s1"),
-            "is no longer a delayed copy",
-        ),
-        (
-            "",
-            "failover",
-            [(AtTarget, 100), (Plain, 100)],
-            Some("s2"),
-            "s1 at 0/32",
-        ),
-        (
-            "FIRST 1 (s1)",
-            "failover",
-            [(AtTarget, 100), (Plain, 99)],
-            None,
-            "only s1 has the last WAL",
-        ),
+    for (rule, command, standbys, expected) in [
+        ("", "failover", [(Delayed, 100), (Plain, 100)], Some("s2")),
+        ("FIRST 1 (s1)", "failover", [(Delayed, 100), (Plain, 100)], Some("s2")),
+        ("", "failover", [(Delayed, 100), (Plain, 99)], Some("s1")),
+        ("", "failover", [(Delayed, 100), (Delayed, 100)], Some("s1")),
+        ("", "failover", [(AtTarget, 100), (Plain, 100)], Some("s2")),
+        ("FIRST 1 (s1)", "failover", [(AtTarget, 100), (Plain, 99)], None),
         (
             "FIRST 1 (s1)",
             "failover allow-loss",
             [(AtTarget, 100), (Plain, 99)],
             Some("s2"),
-            "may be lost: only s1",
         ),
         (
             "FIRST 1 (s1)",
             "failover allow-loss",
             [(AtTarget, 100), (Plain, 40)],
             Some("s1"),
-            "may be lost: only s1",
         ),
     ] {
         let (lab, elected) = elect(rule, command, standbys);
         assert_eq!(elected.as_deref(), expected, "{rule} {command} {standbys:?}");
-        assert!(lab.logged(reason), "{standbys:?}: {}", lab.last_message());
         let risk = &lab.model.first_group().group.handovers[0].loss_risk;
         assert_eq!(risk.is_some(), command.ends_with("allow-loss"), "{standbys:?}");
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -173,7 +139,7 @@ fn heal_never_resumes_a_standby_with_a_recovery_target() {
     log(&mut lab, "s1", "pausing at the end of recovery");
     assert_eq!(lab.model.first_group().faults(), [Fault::AtRecoveryTarget(name("s1"))]);
     assert!(actions(&lab.command("heal")).is_empty());
-    assert_eq!(lab.log_count("s1 stays paused"), 2);
+    assert_eq!(lab.count(&EntryKind::NotHealed), 2);
     log(&mut lab, "s1", "starting PostgreSQL 18.1");
     assert!(!lab.model.first_group().nodes[1].is_at_recovery_target());
 }
@@ -217,11 +183,8 @@ fn shutdown_at_the_recovery_target_is_not_blamed_on_a_person() {
     lab.state("s1", NodeState::Exited(Some(0)));
     log(&mut lab, "s1", "shutdown at recovery target");
     lab.wait_ms(2_000);
-    assert!(
-        lab.logged("s1 has shut down at its recovery target") && !lab.logged("by hand"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.tones(&EntryKind::Exited(name("s1"))), [Tone::Warn]);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -229,9 +192,6 @@ fn promotion_of_a_delayed_standby_warns_that_it_replays_everything() {
     let mut lab = Lab::with(None);
     observe_standby(&mut lab, "s1", Kind::Delayed, 100);
     lab.command("promote s1");
-    assert!(
-        lab.logged("a promotion first replays all WAL"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(EntryKind::StandbyAhead, Tone::Warn));
+    assert_snapshot!(journals());
 }

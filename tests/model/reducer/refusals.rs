@@ -1,32 +1,36 @@
 //! A refusal suggests a command, which must be accepted or lead to the fix.
 
-use super::*;
+use insta::assert_snapshot;
 
-/// What is done first, what is refused then, and what the refusal names.
-const REFUSED: [(&[&str], &str, &str); 10] = [
+use super::*;
+use crate::support::journal::{HasJournal as _, refusal_of};
+use crate::support::simulated::journals;
+
+/// What is done first, what is refused then, and the commands that the refusal names.
+const REFUSED: [(&[&str], &str, &[&str]); 10] = [
     (
         &["freeze s1", "kill s2", "kill p"],
         "failover",
-        "`thaw s1` or `start s2` first",
+        &["`thaw s1`", "`start s2`"],
     ),
-    (&["remove s1", "remove s2"], "failover", "`add NODE` creates one"),
+    (&["remove s1", "remove s2"], "failover", &["`add NODE`"]),
     (
         &["remove s1", "remove s2", "kill p"],
         "failover",
-        "`start p` first, then `add NODE` creates one",
+        &["`start p`", "`add NODE`"],
     ),
-    (&[], "follow p s1", "`switchover s1` makes it the standby"),
-    (&["follow s2 s1"], "follow s1 s2", "`follow s2 p` first"),
-    (&["cut p s1"], "switchover s1", "`heal p s1` first"),
-    (&["freeze s1"], "switchover s2", "`heal` or `kill s1` first"),
-    (&["follow s2 s1"], "rejoin s2", "`follow s2 p` repoints it"),
-    (&["kill s1"], "stop s1", "`start s1` first"),
-    (&["kill s1"], "restart s1", "`start s1` first"),
+    (&[], "follow p s1", &["`switchover s1`"]),
+    (&["follow s2 s1"], "follow s1 s2", &["`follow s2 p`"]),
+    (&["cut p s1"], "switchover s1", &["`heal p s1`"]),
+    (&["freeze s1"], "switchover s2", &["`heal`", "`kill s1`"]),
+    (&["follow s2 s1"], "rejoin s2", &["`follow s2 p`"]),
+    (&["kill s1"], "stop s1", &["`start s1`"]),
+    (&["kill s1"], "restart s1", &["`start s1`"]),
 ];
 
 #[test]
 fn refusal_suggests_a_working_command() {
-    for (before, command, fix) in REFUSED {
+    for (before, command, fixes) in REFUSED {
         let mut lab = Lab::with(None);
         for action in before {
             lab.command(action);
@@ -46,8 +50,14 @@ fn refusal_suggests_a_working_command() {
 
         lab.wait_ms(2_500);
         assert!(lab.command(command).is_empty(), "{before:?}: {command} was let through");
-        assert!(lab.last_message().contains(fix), "{before:?}: {}", lab.last_message());
+        assert_eq!(lab.last_kind(), refusal_of(command));
+        assert!(
+            fixes.iter().all(|fix| lab.mentions(fix)),
+            "{before:?}: {}",
+            lab.last_message()
+        );
     }
+    assert_snapshot!(journals());
 }
 
 /// A node being created is neither down nor up; other commands for it must wait.
@@ -57,6 +67,7 @@ fn node_being_created_accepts_no_commands() {
         let mut lab = Lab::with(None);
         lab.command("add s3");
         assert!(lab.command(command).is_empty(), "{command} was let through");
-        assert_eq!(lab.last_message(), format!("{command}: `add s3` is in progress"));
+        assert_eq!(lab.last_kind(), refusal_of(command));
+        assert!(lab.mentions("`add s3`"));
     }
 }

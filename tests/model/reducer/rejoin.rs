@@ -1,7 +1,9 @@
 //! What is reported before a node rejoins or another one is promoted.
 
+use insta::assert_snapshot;
 use replab_model::Lsn;
 use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
 use replab_model::cluster::network::links::{DirectionTraffic, LinkEnd, Traffic};
 use replab_model::cluster::nodes::sample::{Observation, Sample};
@@ -11,7 +13,8 @@ use replab_model::vocabulary::ids::OpId;
 use replab_report::Report;
 
 use super::{brought_up, primary};
-use crate::support::simulated::{Lab, name, standby};
+use crate::support::journal::{HasJournal as _, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name, standby};
 
 /// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a
 /// server that was always separate.
@@ -22,13 +25,10 @@ fn foreign_system_identifier_aborts_the_run() {
         system_identifier: 8,
         ..standby(100)
     };
-    let text = |lab: &Lab| {
-        lab.model
-            .shared
-            .journal
-            .entries()
-            .filter(|e| e.text.contains("is another cluster now"))
-            .count()
+    let reports = |lab: &Lab| {
+        lab.count(&EntryKind::OtherCluster(name("x")))
+            + lab.count(&EntryKind::OtherCluster(name("s1")))
+            + lab.count(&EntryKind::OtherCluster(name("s2")))
     };
     lab.command("add x fresh");
     lab.observe(
@@ -48,7 +48,7 @@ fn foreign_system_identifier_aborts_the_run() {
     );
 
     assert_eq!(
-        (text(&lab), Report::from_group(lab.model.first_group()).error),
+        (reports(&lab), Report::from_group(lab.model.first_group()).error),
         (0, None)
     );
     for _ in 0..2 {
@@ -56,37 +56,25 @@ fn foreign_system_identifier_aborts_the_run() {
     }
 
     let report = Report::from_group(lab.model.first_group());
-    assert_eq!(text(&lab), 1, "{}", lab.last_message());
-    assert!(
-        report
-            .error
-            .is_some_and(|why| why.starts_with("s1 is another cluster now"))
-    );
+    assert_eq!(reports(&lab), 1, "{}", lab.last_message());
+    assert!(report.error.is_some());
 
     // With a reset everything is new, and what is still seen of the old nodes says nothing.
     lab.command("reset");
     lab.observe("s2", other);
     lab.done(2, Ok(brought_up([7])));
     assert_eq!(
-        (text(&lab), Report::from_group(lab.model.first_group()).error),
+        (reports(&lab), Report::from_group(lab.model.first_group()).error),
         (1, None)
     );
+    assert_snapshot!(journals());
 }
 
 /// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that
 /// nothing was there.
 #[test]
 fn wal_without_writer_rows_is_reported() {
-    for (end, words) in [
-        (
-            Lsn(200),
-            "continued to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer",
-        ),
-        (
-            Lsn(100),
-            "pg_rewind rewound s1; s1 had no row of the writer that p lacks",
-        ),
-    ] {
+    for end in [Lsn(200), Lsn(100)] {
         let mut lab = Lab::with(None);
         lab.command("kill s1");
         lab.done(1, Ok(OpOutput::Plain));
@@ -108,8 +96,9 @@ fn wal_without_writer_rows_is_reported() {
                 end,
             })),
         );
-        assert!(lab.last_message().ends_with(words), "{}", lab.last_message());
+        assert_eq!(lab.last_kind(), result_of("rejoin s1"));
     }
+    assert_snapshot!(journals());
 }
 
 /// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far
@@ -127,7 +116,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
             nodes: [(name("s1"), rows)].into(),
             ..ClusterReading::default()
         }));
-        lab.last_message()
+        *lab.tones(&result_of("verify")).last().unwrap()
     };
 
     let wrote = |programs| Traffic {
@@ -160,20 +149,13 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         });
         lab
     };
-    let none = "every acknowledged write of the lab's clients is on s1; ";
-    let others = "of the WAL that p wrote, and whatever other programs committed in it";
 
-    for (at, programs, text) in [
-        (
-            100 + 48 * 1024,
-            true,
-            format!("{none}the primary s1 lacks at least 48 kB {others}"),
-        ),
-        (100, true, format!("{none}s1 0 present")),
-        (100 + 48 * 1024, false, format!("{none}s1 0 present")),
+    for (at, programs, tone) in [
+        (100 + 48 * 1024, true, Tone::Warn),
+        (100, true, Tone::Good),
+        (100 + 48 * 1024, false, Tone::Good),
     ] {
-        let words = verified(&mut fails_over(at, programs));
-        assert!(words.contains(&text), "{words}");
+        assert_eq!(verified(&mut fails_over(at, programs)), tone);
     }
 
     // Where p is read, its end is known.
@@ -190,13 +172,9 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         end,
     };
     lab.complete_last(OpOutput::Rejoined(how));
-    let gone = "but no row of the writer; whatever other programs committed there is discarded, too";
-    assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
-    let words = verified(&mut lab);
-    assert!(
-        words.contains(&format!("{none}the primary s1 lacks 50 kB {others}")),
-        "{words}"
-    );
+    assert_eq!(lab.last_kind(), result_of("rejoin p"));
+    assert_eq!(verified(&mut lab), Tone::Warn);
+    assert_snapshot!(journals());
 }
 
 /// Writes that would be discarded are reported while they still exist.
@@ -231,13 +209,10 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     }
 
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(WriteIds::new())));
-    assert!(!lab.logged("stranded"), "{}", lab.last_message());
+    assert_eq!(lab.count(&EntryKind::StrandedRows), 0);
     let discarded_rows = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(discarded_rows)));
-    assert_eq!(
-        lab.last_message(),
-        "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged"
-    );
+    assert_eq!(lab.last_kind(), EntryKind::StrandedRows);
     assert!(
         !lab.model.shared.ops.is_empty() && lab.model.first_group().rejoins.is_empty(),
         "it is still rejoining"
@@ -257,32 +232,29 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
             end: None,
         })),
     );
-    let end = lab.last_message();
-    assert!(
-        end.ends_with("; 1 row of the writer that only p had (1: 7) is discarded, 1 of them acknowledged"),
-        "{end}"
-    );
+    assert!(lab.has(result_of("rejoin p"), Tone::Warn));
 
     // A late message from a finished operation is ignored.
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(one)));
-    assert_eq!(lab.last_message(), end);
+    assert_eq!(lab.last_kind(), result_of("rejoin p"));
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn pointless_handover_is_rejected() {
     let mut lab = Lab::with(None);
-    for (text, why) in [
-        ("switchover p", "is already a primary"),
-        ("failover", "use `switchover "),
-        ("fence p", "the only primary"),
-        ("fence s1", "is not a primary"),
-        ("rejoin p", "the only running primary"),
-        ("rejoin s1", "healthy standby"),
-        ("follow all p", "every eligible standby already follows p"),
-        ("auto-failover off", "already off"),
+    for text in [
+        "switchover p",
+        "failover",
+        "fence p",
+        "fence s1",
+        "rejoin p",
+        "rejoin s1",
+        "follow all p",
+        "auto-failover off",
     ] {
         assert!(lab.command(text).is_empty(), "{text} was let through");
-        assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
+        assert_eq!(lab.last_kind(), refusal_of(text));
     }
 
     // Behind an undetected cut it is as silent as a frozen one.
@@ -290,12 +262,7 @@ fn pointless_handover_is_rejected() {
         lab.command(fault);
         lab.done(id, Ok(OpOutput::Plain));
         assert!(lab.command(&format!("switchover {other}")).is_empty(), "{fault}");
-        assert!(
-            lab.last_message()
-                .contains("would wait for it until wal_sender_timeout"),
-            "{}",
-            lab.last_message()
-        );
+        assert_eq!(lab.last_kind(), refusal_of(&format!("switchover {other}")));
         lab.command(fix);
         lab.done(id + 1, Ok(OpOutput::Plain));
         lab.observe_both("");
@@ -305,12 +272,8 @@ fn pointless_handover_is_rejected() {
     let mut lab = Lab::with(None);
     lab.model.groups[0].nodes.truncate(1);
     assert!(lab.command("failover").is_empty());
-    assert!(
-        lab.last_message()
-            .contains("there is no standby to fail over to; `add NODE` creates one"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("failover"));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -318,20 +281,20 @@ fn promoting_a_laggard_names_who_is_ahead() {
     let mut lab = Lab::with(None);
     lab.observe("s1", standby(60));
     lab.command("promote s1");
-    assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
+    assert!(lab.has(EntryKind::StandbyAhead, Tone::Warn));
 
     // Whichever was sampled last.
     let mut lab = Lab::with(None);
     lab.observe("s1", standby(60));
     lab.observe("s2", standby(100));
     lab.command("promote s1");
-    assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
+    assert!(lab.has(EntryKind::StandbyAhead, Tone::Warn));
+    assert_snapshot!(journals());
 }
 
 /// A running primary keeps what the promoted one lacks; of one that is gone only the standbys can be compared.
 #[test]
 fn promoting_a_standby_behind_a_running_primary_warns() {
-    let text = "p is a primary that runs, and ahead of s1 by 40 bytes. s1 will lack that, and p stays a second primary";
     for (runs, sampled_last) in [(true, false), (true, true), (false, false)] {
         let mut lab = Lab::with(None);
         if !runs {
@@ -348,9 +311,14 @@ fn promoting_a_standby_behind_a_running_primary_warns() {
         }
 
         lab.command("promote s1");
-        assert_eq!(lab.logged(text), runs, "{}", lab.last_message());
-        assert!(!lab.logged("more WAL than s1"), "s2 is level");
+        assert_eq!(
+            lab.has(EntryKind::StandbyAhead, Tone::Warn),
+            runs,
+            "{}",
+            lab.last_message()
+        );
     }
+    assert_snapshot!(journals());
 }
 
 /// Of two in step the one sampled last always seems to be ahead.

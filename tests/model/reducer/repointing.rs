@@ -1,7 +1,9 @@
 //! Two histories, two primaries, and who follows whom.
 
+use insta::assert_snapshot;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::failover::detector::Probe;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab_model::cluster::replication::status::LinkStatus;
@@ -11,7 +13,8 @@ use replab_model::vocabulary::ids::OpId;
 use replab_model::{Fault, Lsn};
 
 use super::{actions, answer, asked_both, dies, primary, taken_over, verdict, watched};
-use crate::support::simulated::{Lab, name, standby};
+use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
+use crate::support::simulated::{Lab, journals, name, standby};
 
 /// p is dead, s1 elected and promoted; `followed` are those that were repointed.
 fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
@@ -50,7 +53,7 @@ fn standby_absent_at_failover_is_repointed_on_return() {
         NodeObservation::Unreachable("no answer".into()),
     )));
     handed_to_s1(&mut lab, &[]);
-    assert!(lab.logged("s2 still follows p (it is frozen); it will be repointed to s1 as soon as it answers"));
+    assert!(lab.has(EntryKind::LateStandby, Tone::Warn));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it doesn't hear yet");
     lab.command("thaw s2");
     let id = lab.model.shared.next_op - 1;
@@ -67,7 +70,7 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it is still being thawed");
     lab.done(id, Ok(OpOutput::Plain));
     assert_eq!(follows(&lab.msg(Msg::Tick)), ["s2 s1"]);
-    assert!(lab.logged("s2 is back and still follows p, which is no longer the primary"));
+    assert!(lab.has(EntryKind::LateStandbyReturned, Tone::Plain));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "once");
 
     // A user's command in the meantime takes precedence.
@@ -83,6 +86,7 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     lab.observe("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0]);
     assert!(lab.model.first_group().late_standbys.is_empty());
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -141,41 +145,15 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     );
     lab.observe("p", primary("", &[], 0));
     lab.observe("p", primary("", &[], 0));
-    let text = lab
-        .model
-        .shared
-        .journal
-        .entries()
-        .filter(|e| e.text.contains("p is a primary too, alongside s1"))
-        .count();
-    assert_eq!(text, 1, "once");
-    assert!(
-        lab.model
-            .first_group()
-            .describe_split_brain()
-            .unwrap()
-            .contains("The writer writes to p.")
-    );
+    assert_eq!(lab.count(&EntryKind::SecondPrimary(name("p"))), 1);
+    assert!(lab.model.first_group().describe_split_brain().is_some());
     lab.command("rejoin s1");
-    assert!(
-        lab.last_message()
-            .contains("s1 is the lab's primary, and p is a primary too"),
-        "{}",
-        lab.last_message()
-    );
 
-    assert!(
-        lab.last_message().contains("to keep p, `fence s1` first"),
-        "{}",
-        lab.last_message()
-    );
+    assert_eq!(lab.last_kind(), refusal_of("rejoin s1"));
 
     // A running one must always be fenced first.
     assert!(lab.command("rejoin p").is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "rejoin p: p runs as a primary alongside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("rejoin p"));
     let next = replab_chaos::repair::next_repair_command(lab.model.first_group(), 0).map(|c| c.to_string());
     assert_eq!(next.as_deref(), Some("fence p"), "chaos does so, too");
     let range = |first, last| IdRange { client: 1, first, last };
@@ -195,19 +173,12 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
             ..ClusterReading::default()
         })),
     );
-    let words = lab.last_message();
-    assert!(
-        words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"),
-        "{words}"
-    );
-    assert!(
-        words.contains("only p has 5 rows of the writer (1: 11-15); only s1 has 5 rows of the writer (1: 16-20)"),
-        "{words}"
-    );
+    assert!(lab.has(result_of("verify"), Tone::Warn));
     for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
         let condition: replab_model::lessons::condition::Condition = condition.parse().unwrap();
         assert!(condition.holds_with_value(lab.model.first_group()).0, "{condition}");
     }
+    assert_snapshot!(journals());
 }
 
 /// Of a node that was just started nothing is known: a former primary may come back as a standby.
@@ -258,15 +229,15 @@ fn aborted_failover_reports_no_timings() {
     lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
     lab.done(id, Err("the database system is shutting down".into()));
     lab.msg(Msg::FirstAck(name("s1")));
-    assert!(lab.logged("failover failed: the database system is shutting down"));
-    assert!(!lab.logged("first acknowledged write (detection") && !lab.logged("the others followed"));
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
+    assert_eq!(lab.count(&EntryKind::HandoverTimings), 0);
     assert_eq!(lab.model.first_group().primary, Some(name("s1")));
+    assert_snapshot!(journals());
 }
 
 /// Colours show what happened to the cluster, not whether the command succeeded.
 #[test]
 fn damage_is_never_shown_as_success() {
-    use replab_model::cluster::journal::Tone;
     let mut lab = Lab::with(None);
     for (order, tone) in [
         ("freeze s1", Tone::Warn),
@@ -299,12 +270,7 @@ fn damage_is_never_shown_as_success() {
 /// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
-    use replab_model::cluster::journal::Tone;
-    for (level, rule, why) in [
-        ("off", "", "asynchronous commits are not guaranteed"),
-        ("off", "FIRST 1 (s1)", "no rule guaranteed the missing writes"),
-        ("local", "", "there was no failover, so the rows were deleted on p"),
-    ] {
+    for (level, rule) in [("off", ""), ("off", "FIRST 1 (s1)"), ("local", "")] {
         let mut lab = Lab::with(None);
         lab.command(&format!("commit {level}"));
         // A rule that was in force for a while, and isn't any more.
@@ -321,11 +287,9 @@ fn asynchronous_loss_is_explained_by_guarantees() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         lab.observe_both("");
         assert_eq!(verdict(&mut lab, "p", &[(1, 3)]), "sound");
-        let entry = lab.model.shared.journal.entries().next_back().unwrap();
-        let words = format!(". No guarantee was broken: {why}");
-        assert!(entry.text.starts_with("7 acknowledged writes are lost"), "{entry:?}");
-        assert!(entry.text.contains(&words) && entry.tone == Tone::Warn, "{entry:?}");
+        assert_eq!(lab.tones(&result_of("verify")), [Tone::Warn]);
     }
+    assert_snapshot!(journals());
 }
 
 /// replab and its relays were suspended for 20 s: the stall is attributed to replab, not to a node.
@@ -381,15 +345,14 @@ fn replab_stall_is_not_blamed_on_nodes() {
         lab.wait_ms(100);
     }
 
-    let reported: Vec<&str> = lab
+    let reported: Vec<_> = lab
         .model
         .shared
         .journal
         .entries_since(text)
-        .map(|e| e.text.as_str())
+        .map(|entry| &entry.kind)
         .collect();
-    let own = "replab was stalled for 20 s. Meanwhile it sampled no node";
-    assert!(reported.len() == 1 && reported[0].starts_with(own), "{reported:#?}");
+    assert_eq!(reported, [&EntryKind::Stalled]);
     assert!(
         lab.model.first_group().handovers.is_empty() && lab.model.first_group().link_timeout_countdowns().is_empty()
     );
@@ -397,11 +360,8 @@ fn replab_stall_is_not_blamed_on_nodes() {
     // Problems that persist are reported.
     lab.wait_ms(2_000);
     lab.observe("p", silent(24_300_000, &both[..1]));
-    for part in [
-        "s1 has not answered p",
-        "s2 is not connected to p any more",
-        "1 commit waits for",
-    ] {
-        assert!(lab.logged(part), "{part}");
-    }
+    assert!(lab.has(EntryKind::LinkState(name("s1")), Tone::Warn));
+    assert!(lab.has(EntryKind::LinkState(name("s2")), Tone::Warn));
+    assert!(lab.has(EntryKind::BlockedCommits(1), Tone::Warn));
+    assert_snapshot!(journals());
 }

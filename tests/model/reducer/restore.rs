@@ -1,6 +1,8 @@
 //! Restores: their targets, the choice of the backup, the counts, and that a restored copy is no member of the cluster.
 
+use insta::assert_snapshot;
 use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::recovery::RecoveryTarget;
 use replab_model::cluster::nodes::setup::{DataCopy, Setup};
 use replab_model::cluster::restore::plan::RestoreAction;
@@ -9,6 +11,8 @@ use replab_model::cluster::work::ledger::WriteIds;
 
 use super::*;
 use crate::screens::{picture, view};
+use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
+use crate::support::simulated::journals;
 use crate::support::simulated::sample;
 
 /// The servers' clock at the lab's start: 2001-09-09 01:46:40 GMT.
@@ -148,13 +152,10 @@ fn newest_backup_before_the_target_is_chosen() {
         ("to 0/C8", "b2 0/C8"),
         ("before 199", "b1 before 199"),
         ("to unknown", "b1 unknown"),
-        (
-            "to 25s ago",
-            "the backup b1 is newer than the target: it ends at 00:10.0 (0/64)",
-        ),
-        ("from b2 to 00:15", "only goes forward. Use `from b1`"),
-        ("to 00:31", "is in the future"),
-        ("from b3", "the backups are b1, b2"),
+        ("to 25s ago", "refused"),
+        ("from b2 to 00:15", "refused"),
+        ("to 00:31", "refused"),
+        ("from b3", "refused"),
     ] {
         let mut lab = Lab::with(None);
         for end in [100, 200] {
@@ -171,11 +172,12 @@ fn newest_backup_before_the_target_is_chosen() {
                 _ => None,
             });
         assert_eq!(lab.model.first_group().node(&name("r")).is_some(), planned.is_some());
-        let found = planned.map_or(lab.last_message(), |plan| {
+        let found = planned.map_or("refused".to_owned(), |plan| {
             format!("{} {}", plan.backups.last().unwrap().0, plan.request.target)
         });
         assert!(found.contains(expected), "{arguments}: {found}");
     }
+    assert_snapshot!(journals());
 }
 
 /// Client 1 writes 1 to 10 and client 2 writes 1 to 5 before the target; client 1 writes 11 to 20 after it.
@@ -206,13 +208,9 @@ fn absent_writes_are_left_out_only_after_a_target() {
         let model = lab.model.first_group();
         let writes = model.restored_writes(model.node(&name("r")).unwrap()).unwrap();
         assert_eq!([writes.present, writes.left_out, writes.missing], expected, "{rows:?}");
-        assert_eq!(
-            lab.last_message().contains("are missing on r"),
-            expected[2] > 0,
-            "{}",
-            lab.last_message()
-        );
+        assert_eq!(lab.has(result_of("restore r"), Tone::Bad), expected[2] > 0);
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -231,7 +229,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         let reading = reading(lab.clock_us(), lab.clock_us(), &[(1, 1, 6)]);
         lab.complete_last(OpOutput::Restore(Box::new(RestoreOutput::Counted(reading))));
         assert!(!counts(lab.observe("r", copy(has_target))), "it is counted once");
-        assert!(lab.logged("r is a restored copy: it runs archive recovery from the backup b1"));
+        assert!(lab.has(EntryKind::RestoredByHand(name("r")), Tone::Plain));
         lab.observe_both("");
         let model = lab.model.first_group();
         assert_eq!(
@@ -252,11 +250,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
             "backup from r",
         ] {
             lab.command(command);
-            assert!(
-                lab.last_message().contains("r is a restored copy, not a member"),
-                "{command}: {}",
-                lab.last_message()
-            );
+            assert_eq!(lab.last_kind(), refusal_of(command));
         }
 
         lab.command_ok("kill p");
@@ -266,6 +260,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         });
         assert_eq!(polled, Some(vec![name("s1"), name("s2")]));
     }
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -285,17 +280,11 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
         Err("the server ended during recovery".into()),
     );
 
-    for part in [
-        "the archived WAL ends before it at 0/64",
-        "Archiving is off",
-        "no point of that name",
-        "r was not created",
-    ] {
-        assert!(lab.last_message().contains(part), "{}", lab.last_message());
-    }
+    assert_eq!(lab.last_kind(), failure_of("restore r to nowhere"));
 
     let model = lab.model.first_group();
     assert_eq!((model.nodes.len(), model.recovery.restores.len()), (3, 0));
+    assert_snapshot!(journals());
 }
 
 #[test]

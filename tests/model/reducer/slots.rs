@@ -1,11 +1,15 @@
 //! Slots that keep WAL, and a disk that fills.
 
+use insta::assert_snapshot;
 use replab_model::Lsn;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, Msg};
 use replab_model::cluster::nodes::sample::{Observation, Sample, SlotRow};
+use replab_model::vocabulary::terms::WalStatus;
 
 use super::primary;
-use crate::support::simulated::{Lab, standby};
+use crate::support::journal::{HasJournal as _, refusal_of};
+use crate::support::simulated::{Lab, journals, standby};
 
 #[test]
 fn full_disk_pauses_the_writer_until_space_is_freed() {
@@ -14,12 +18,12 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
     let held = |effects: &[Effect]| matches!(effects, [Effect::Writer(plan)] if plan.held);
     assert!(lab.msg(disk(Some(2 << 30))).is_empty());
     assert!(held(&lab.msg(disk(Some(900 << 20)))), "the writer is held");
-    assert!(lab.logged("only 900 MB are free") && lab.logged("the floor of 1.0 GB"));
+    assert!(lab.has(EntryKind::DiskFloor, Tone::Bad) && lab.has(EntryKind::DiskFloor, Tone::Bad));
     assert!(lab.msg(disk(Some(800 << 20))).is_empty(), "it is held already");
     assert!(held(&lab.command("clients 8")), "whatever the command");
     assert!(held(&lab.command("resume")));
     lab.command("write 5");
-    assert!(lab.logged("write 5: the disk of the nodes' data has only 800 MB free"));
+    assert!(lab.has(refusal_of("write 5"), Tone::Bad));
     assert!(lab.msg(disk(None)).is_empty(), "what can't be seen changes nothing");
     assert!(lab.model.shared.disk_low);
     assert!(
@@ -31,7 +35,8 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
         matches!(&effects[..], [Effect::Writer(plan)] if !plan.paused && plan.clients == 8),
         "{effects:?}"
     );
-    assert!(lab.logged("the writer resumes"));
+    assert!(lab.has(EntryKind::DiskFloor, Tone::Good));
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -44,9 +49,9 @@ fn endangered_slots_are_reported_once() {
         lab.observe("p", sample);
     };
     see(&mut lab, slot("reserved", 1_000));
-    assert!(!lab.logged("the slot s1"), "that is how it should be");
+    assert_eq!(lab.count(&EntryKind::SlotStatus("s1".into(), WalStatus::Reserved)), 0);
     see(&mut lab, slot("unreserved", 5_000));
-    assert!(lab.logged("the slot s1 on p is unreserved"));
+    assert!(lab.has(EntryKind::SlotStatus("s1".into(), WalStatus::Unreserved), Tone::Warn));
     let condition = |text: &str, lab: &Lab| {
         text.parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
@@ -55,7 +60,7 @@ fn endangered_slots_are_reported_once() {
     };
     assert!(condition("slot_status(s1) = unreserved", &lab) && condition("slot_kept(s1) > 4kB", &lab));
     see(&mut lab, slot("lost", 9_000));
-    assert!(lab.logged("`rejoin s1` brings the standby back with a new slot"));
+    assert!(lab.has(EntryKind::SlotStatus("s1".into(), WalStatus::Lost), Tone::Bad));
     assert!(
         condition("slot_status(s1) = lost", &lab) && !condition("slot_kept(s1) > 0", &lab),
         "nothing is kept any more"
@@ -67,6 +72,7 @@ fn endangered_slots_are_reported_once() {
     );
     see(&mut lab, slot("lost", 9_000));
     assert_eq!(lab.model.shared.journal.total_entries_written(), summary);
+    assert_snapshot!(journals());
 }
 
 /// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by
@@ -95,12 +101,7 @@ fn orphaned_slot_is_dropped_not_rejoined() {
             );
         };
         see(&mut lab, &row);
-        let who = if unowned { "its consumer" } else { name };
-        assert!(
-            lab.logged(&format!("it is lost unless {who} catches up")),
-            "{}",
-            lab.last_message()
-        );
+        assert!(lab.has(EntryKind::SlotStatus(name.into(), WalStatus::Unreserved), Tone::Warn));
 
         see(
             &mut lab,
@@ -109,14 +110,10 @@ fn orphaned_slot_is_dropped_not_rejoined() {
                 ..row
             },
         );
-        let drop = format!("`sql {on} SELECT pg_drop_replication_slot('{name}')` drops it");
-        assert_eq!(
-            (lab.logged(&drop), lab.logged("`rejoin")),
-            (unowned, !unowned),
-            "{}",
-            lab.last_message()
-        );
+        let drop = format!("`sql {on} SELECT pg_drop_replication_slot('{name}')`");
+        assert_eq!((lab.mentions(&drop), lab.mentions("`rejoin")), (unowned, !unowned));
     }
+    assert_snapshot!(journals());
 }
 
 pub(super) fn slot(standby: &str, status: &str, kept: i64) -> SlotRow {

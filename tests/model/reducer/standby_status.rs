@@ -1,12 +1,15 @@
 //! The reported status of a standby: idle, lagging, silent or disconnected.
 
+use insta::assert_snapshot;
 use replab_model::Lsn;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab_model::cluster::replication::status::LinkStatus;
 
 use super::primary;
-use crate::support::simulated::{Lab, name, sample, standby};
+use crate::support::journal::HasJournal as _;
+use crate::support::simulated::{Lab, journals, name, sample, standby};
 
 #[test]
 fn idle_is_not_lagging_whatever_replay_lag_says() {
@@ -87,7 +90,7 @@ fn a_silent_standby_is_last_known_and_then_disconnected() {
     lab.observe("p", sample);
     let link = |lab: &Lab| lab.model.first_group().replication_status()[0].link.clone();
     assert!(matches!(link(&lab), LinkStatus::LastKnown { ms, .. } if ms >= 900));
-    assert!(lab.logged("s1 has not answered p for 0.9 s; PostgreSQL still calls it \"streaming\""));
+    assert!(lab.has(EntryKind::LinkState(name("s1")), Tone::Warn));
     assert_eq!(
         lab.model.first_group().replication_status()[0].lag_us,
         None,
@@ -95,6 +98,7 @@ fn a_silent_standby_is_last_known_and_then_disconnected() {
     );
     lab.observe("p", primary("", &[("s2", "async", 100)], 0));
     assert_eq!(link(&lab), LinkStatus::Disconnected);
+    assert_snapshot!(journals());
 }
 
 /// The heartbeat is written on the primary alone: behind a cut, and on a primary that was left behind, no standby has
@@ -139,7 +143,7 @@ fn standby_without_heartbeats_is_not_silent() {
     lab.wait_ms(5_000);
     lab.observe("p", quiet(primary("", &[("s1", "async", 100)], 0)));
     assert_eq!(links(&lab), [LinkStatus::Connected("streaming".into())]);
-    assert!(!lab.logged("has not answered"));
+    assert!(!lab.has(EntryKind::LinkState(name("s1")), Tone::Warn));
 }
 
 #[test]
@@ -152,25 +156,21 @@ fn port_taken_by_another_program_is_reported() {
             to: 15_002,
         },
     )));
-    assert!(lab.logged("another program has port 15001 of this machine: s1 listens on 15002 from now on"));
+    assert!(lab.has(EntryKind::PortChanged(name("s1")), Tone::Warn));
+    assert_snapshot!(journals());
 }
 
 #[test]
 fn firewall_is_reported_when_it_appears_and_disappears() {
     let mut lab = Lab::with(None);
-    let mut observe = |why: Option<&str>| {
+    for why in [Some("a firewall drops what s1 sends"), None] {
         lab.msg(Msg::Observed(Observation::Node(
             name("s1"),
             NodeObservation::HostUnreachable(why.map(str::to_owned)),
         )));
-        lab.last_message()
-    };
-
-    assert_eq!(
-        observe(Some("a firewall drops what s1 sends")),
-        "a firewall drops what s1 sends"
-    );
-    assert_eq!(observe(None), "connections of s1 reach this host again");
+    }
+    assert_eq!(lab.tones(&EntryKind::HostReachability), [Tone::Warn, Tone::Good]);
+    assert_snapshot!(journals());
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
         matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { ms, .. } if ms >= 3_000)
     );
     assert!(lab.model.first_group().describe_rule().text.contains("p is down"));
-    assert!(!lab.logged("has not answered"), "the standbys are well");
+    assert_eq!(lab.count(&EntryKind::LinkState(name("s1"))), 0, "the standbys are well");
 
     // s1 was connected and knows that it isn't any more; s2 still takes itself to be.
     lab.observe("s1", sample(Role::Standby, 100));
@@ -200,8 +200,9 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
         matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]),
         "{links:?}"
     );
-    assert!(
-        !lab.logged("not connected to p any more"),
+    assert_eq!(
+        lab.count(&EntryKind::LinkState(name("s1"))),
+        0,
         "p's death is reported instead"
     );
 

@@ -1,7 +1,9 @@
 //! A command issued right after another one is validated against a sufficiently recent sample.
 
+use insta::assert_snapshot;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::failover::election::PollAnswer;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeState, Sample};
 use replab_model::cluster::nodes::sql_result::SqlResult;
@@ -11,7 +13,8 @@ use replab_model::vocabulary::ids::OpId;
 use replab_model::{ExactStep, Lsn};
 
 use super::{row, two_primaries};
-use crate::support::simulated::{Lab, name, primary_with_rule, sender, standby};
+use crate::support::journal::{HasJournal as _, refusal_of};
+use crate::support::simulated::{Lab, journals, name, primary_with_rule, sender, standby};
 
 /// p has switched over to s1 and follows it, according to the operation's result; no sample has arrived since.
 fn handed_over() -> Lab {
@@ -71,7 +74,7 @@ fn immediate_switchback_waits_for_a_sample() {
         "{effects:?}"
     );
     assert!(!lab.model.shared.ops[&OpId(begun)].deferred);
-    assert!(!lab.logged("is already a primary") && !lab.logged("doesn't stream from"));
+    assert_eq!(lab.count(&refusal_of("switchover p")), 0);
 }
 
 /// Waiting for a sample times out, and the error says what it needed to show.
@@ -84,11 +87,9 @@ fn waiting_for_a_sample_times_out_after_two_seconds() {
     assert!(lab.model.shared.ops.contains_key(&OpId(begun)));
     lab.wait_ms(200);
     assert!(lab.model.shared.ops.is_empty());
-    assert_eq!(
-        lab.last_message(),
-        "switchover p: p doesn't stream from s1, so it can't receive all WAL; `why p` shows the cause and the next step"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("switchover p"));
     assert!(lab.model.shared.finished_ops[&OpId(begun)].is_some());
+    assert_snapshot!(journals());
 }
 
 /// The effects of user SQL are only seen in a sample.
@@ -147,17 +148,15 @@ fn rejoined_node_is_not_rejoined_twice() {
         ..primary_with_rule("")
     };
     lab.observe("s1", s1);
-    assert_eq!(
-        lab.last_message(),
-        "rejoin p: p is a healthy standby: it streams from s1"
-    );
+    assert_eq!(lab.last_kind(), refusal_of("rejoin p"));
+    assert_snapshot!(journals());
 }
 
 /// Nothing streams across a cut: a manual failover needs no sample to know that.
 #[test]
 fn failover_right_after_a_cut_ignores_stale_samples() {
     let mut lab = Lab::live(2);
-    assert!(lab.command("failover").is_empty() && lab.last_message().contains("p answers and s1 streams from it"));
+    assert!(lab.command("failover").is_empty() && lab.last_kind() == refusal_of("failover"));
     lab.command_ok("cut p | s1 s2");
     assert!(
         runs(&lab.command("failover"), |action| matches!(
@@ -167,6 +166,7 @@ fn failover_right_after_a_cut_ignores_stale_samples() {
         "{}",
         lab.last_message()
     );
+    assert_snapshot!(journals());
 }
 
 /// `heal` right after the action that it undoes.
@@ -186,12 +186,7 @@ fn heal_undoes_a_recent_pause() {
 
 #[test]
 fn timings_say_which_standbys_followed() {
-    for (standbys, others, followers) in [
-        (1, &[][..], None),
-        (2, &["s2"][..], Some("the others followed")),
-        (3, &["s2"][..], Some("all but s3 followed")),
-    ] {
-        let reported = followers.is_some();
+    for (standbys, others, reported) in [(1, &[][..], false), (2, &["s2"][..], true), (3, &["s2"][..], true)] {
         let mut lab = Lab::live(standbys);
         lab.command_ok("kill p");
         lab.command("failover");
@@ -217,18 +212,13 @@ fn timings_say_which_standbys_followed() {
             followed,
         };
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
-        assert_eq!(
-            lab.log_count("to the first acknowledged write"),
-            1,
-            "{}",
-            lab.last_message()
-        );
-        assert_eq!(lab.logged(followers.unwrap_or("followed")), reported, "{others:?}");
+        assert_eq!(lab.count(&EntryKind::HandoverTimings), 1, "{}", lab.last_message());
         assert_eq!(
             lab.model.first_group().handovers[0].phase_times().repoint_ms.is_some(),
             reported
         );
     }
+    assert_snapshot!(journals());
 }
 
 /// A command waiting for a sample hasn't started and doesn't count as in progress.
@@ -278,7 +268,7 @@ fn deferred_command_is_not_in_progress() {
         "and yet it isn't ordered twice"
     );
     lab.state("p", NodeState::Exited(Some(1)));
-    assert_eq!(lab.last_message(), "p went down unexpectedly (exit code 1)");
+    assert_eq!(lab.last_kind(), EntryKind::Exited(name("p")));
 
     // Others aren't refused for its sake; its own turn comes with the sample.
     let mut lab = put_off("switchover p");
@@ -316,11 +306,8 @@ fn deferred_command_is_not_in_progress() {
         },
     );
 
-    assert!(
-        lab.logged("switchover p: `switchover s2` is in progress"),
-        "{}",
-        lab.last_message()
-    );
+    assert!(lab.has(refusal_of("switchover p"), Tone::Bad));
+    assert_snapshot!(journals());
 }
 
 /// Rejoining the stopped primary keeps the running one.

@@ -2,12 +2,15 @@
 
 use replab_model::Model;
 use replab_model::cluster::archive::archiver::ArchiverState;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::Role;
+use replab_model::diagnosis::explanation::Diagnosis;
 
 use super::known_errors::WRITE_WAL;
-use super::{has_logged, problems, until_cause, until_healthy, until_logged};
+use super::{problems, until_cause, until_healthy};
 use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan::default();
     standby_that_was_a_primary_has_diverged
@@ -36,6 +39,8 @@ everywhere! { WriterPlan::default();
     files_shows_a_line_that_another_file_overrides
     pg_ctl_shows_why_a_standby_did_not_start
     restore_that_pauses_at_a_raised_setting_is_not_healthy
+    cause_is_found_whatever_the_format_of_the_log
+    full_archive_is_no_full_data_disk
 }
 
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
@@ -113,7 +118,10 @@ async fn clone_with_an_inherited_target_does_not_take_the_clients(mut harness: H
         &format!("shell c {clone}"),
     ];
     run(&mut harness, &setup).await;
-    until_logged(&mut harness, "c has a recovery target, recovery_target_name = 'once'").await;
+    harness
+        .until_entry(EntryKind::RecoveryTargetSet(name("c")), Tone::Warn)
+        .await;
+    harness.assert_mentions("recovery_target_name = 'once'");
 
     // The lab's own clone doesn't inherit it.
     run(
@@ -158,14 +166,23 @@ async fn failed_start_is_no_clean_stop(mut harness: Harness) {
     let fill = fill_from_backup(&["archive_mode = off", "recovery_target = immediate"]);
     let restore = format!("shell r {fill} && pg_ctl start");
     run(&mut harness, &["archive switch", "add r empty", &restore]).await;
-    until_logged(&mut harness, "r is a restored copy").await;
+    harness
+        .until_true("the copy", |m| m.count(&EntryKind::RestoredByHand(name("r"))) > 0)
+        .await;
 
     let retarget = "sed -i \"s/^recovery_target .*/recovery_target_time = '2099-01-01'/\" $PGDATA/postgresql.auto.conf";
     let restart = format!("shell r pg_ctl stop && {retarget}; pg_ctl start; true");
     harness.command(&restart).await;
-    until_logged(&mut harness, "The WAL ends before the recovery target").await;
-    let journal = harness.journal();
-    assert_eq!(journal.matches("r was shut down").count(), 1, "{journal}");
+    harness
+        .until_mentioned("recovery ended before configured recovery target")
+        .await;
+    let exits = harness.tones(&EntryKind::Exited(name("r")));
+    assert_eq!(
+        exits.iter().filter(|tone| **tone == Tone::Warn).count(),
+        1,
+        "{}",
+        harness.journal()
+    );
     harness.close().await;
 }
 
@@ -182,8 +199,8 @@ async fn panic_is_no_stop_by_hand(mut harness: Harness) {
         (vec![], None),
         "p has nobody to copy"
     );
-    until_logged(&mut harness, "required WAL directory").await;
-    assert!(!has_logged(harness.model(), "immediate mode"), "{}", harness.journal());
+    harness.until_mentioned("required WAL directory").await;
+    assert!(!harness.mentions("immediate"), "{}", harness.journal());
     harness.close().await;
 }
 
@@ -199,12 +216,11 @@ async fn database_that_a_restore_cannot_open_is_named(mut harness: Harness) {
 
     harness.command(&format!("restore r to {time}")).await;
     assert!(harness.psql_in("shop", "r", "SELECT 1", |_| ()).await.is_err());
-    assert!(has_logged(harness.model(), "The database shop can't be opened"));
-    assert!(!has_logged(harness.model(), "It can be read now"));
+    harness.assert_entry(result_of(&format!("restore r to {time}")), Tone::Bad);
+    assert!(!harness.mentions("`promote r`"), "{}", harness.journal());
 
     harness.command("restore r2 to before drop").await;
-    let chosen = format!("`before drop` chose transaction {xid}, committed at 20");
-    assert!(has_logged(harness.model(), &chosen), "{}", harness.journal());
+    harness.assert_mentions(&format!("transaction {xid},"));
     harness.close().await;
 }
 
@@ -226,13 +242,14 @@ async fn missing_history_file_ends_what_is_restorable(mut harness: Harness) {
     harness.quiesce_writer().await;
     harness.command("archive switch").await;
 
-    until_logged(&mut harness, "the archive lacks 00000002.history").await;
+    harness.until_entry(EntryKind::HistoryFileMissing, Tone::Bad).await;
+    harness.assert_mentions("00000002.history");
     assert_ne!(harness.model().unarchived_writes(), Some(0));
     run(&mut harness, &["restore r", "restore r3 timeline 3"]).await;
     let rows = harness.psql("s2", ROWS).await;
     assert_ne!(harness.psql("r", ROWS).await, rows);
     assert_eq!(harness.psql("r3", ROWS).await, rows);
-    assert!(has_logged(harness.model(), ". The archive lacks 00000002.history"));
+    harness.assert_entry(result_of("restore r"), Tone::Bad);
     harness.close().await;
 }
 
@@ -242,7 +259,7 @@ async fn archiver_that_stores_nothing_is_reported(mut harness: Harness) {
     };
     let switch = "sql p SELECT pg_switch_wal()";
     run(&mut harness, &["archive on", "restart p", &set_command("true"), switch]).await;
-    until_logged(&mut harness, "and the lab's archive has no such file").await;
+    harness.until_entry(EntryKind::SegmentNotStored, Tone::Bad).await;
     let warning = "the archive gets nothing from p".to_owned();
     assert!(harness.model().archive_warnings().contains(&warning));
 
@@ -268,11 +285,7 @@ async fn rewound_standby_names_the_slot_that_it_waits_for(mut harness: Harness) 
         .command(&format!("shell p {rewind} && {remove_new_wal} && ! pg_ctl start -t 2"))
         .await;
 
-    until_logged(
-        &mut harness,
-        "The primary_slot_name of p is s1, and s1 has no such slot",
-    )
-    .await;
+    harness.until_mentioned("replication slot \"s1\" does not exist").await;
     for line in until_cause(&mut harness, "p", "slot-missing").await.fix {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
     }
@@ -307,7 +320,11 @@ async fn role_changes_fail_if_the_new_upstream_refuses_its_standbys(mut harness:
     let why = harness.try_command("follow all s1").await.unwrap_err();
     assert!(why.contains("no pg_hba.conf entry"), "{why}");
 
-    until_logged(&mut harness, "s2 is set to follow s1").await;
+    harness
+        .until_true("the new upstream", |m| {
+            m.count(&EntryKind::UpstreamChanged(name("s2"))) > 0
+        })
+        .await;
     harness.command("follow s2 p").await;
     let why = harness.try_command("switchover s1").await.unwrap_err();
     for part in [
@@ -320,7 +337,7 @@ async fn role_changes_fail_if_the_new_upstream_refuses_its_standbys(mut harness:
 
     until_more_writes(&mut harness).await;
     assert_eq!(harness.model().primary, Some(name("s1")));
-    assert!(!has_logged(harness.model(), "the others followed"));
+    assert_eq!(harness.model().handovers.last().unwrap().phase_times().repoint_ms, None);
     for line in until_cause(&mut harness, "s2", "hba-no-entry").await.fix {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
     }
@@ -336,7 +353,8 @@ async fn switchover_fails_if_the_old_primary_does_not_start(mut harness: Harness
     let why = harness.try_command("switchover s1").await.unwrap_err();
     assert!(why.contains("shared_bufers"), "{why}");
     harness.command("heal").await;
-    assert!(has_logged(harness.model(), "p stays down: it has ended with an error"));
+    harness.assert_entry(EntryKind::NotHealed, Tone::Warn);
+    harness.assert_mentions("`why p`");
     assert_eq!(harness.psql("s1", IN_RECOVERY).await, "f");
     harness.close().await;
 }
@@ -347,7 +365,7 @@ async fn rejoin_leaves_a_standby_running_whose_login_is_refused(mut harness: Har
         &["sql p ALTER ROLE replab_repl PASSWORD 'other'", "restart s1"],
     )
     .await;
-    assert!(has_logged(harness.model(), "s1 is restarted, but doesn't stream"));
+    harness.assert_entry(result_of("restart s1"), Tone::Warn);
     until_cause(&mut harness, "s1", "password-changed").await;
 
     let why = harness.try_command("rejoin s1").await.unwrap_err();
@@ -369,7 +387,7 @@ async fn fix_for_a_clone_removes_the_target_that_promoted_it(mut harness: Harnes
         diagnosis.explanation.contains("recovery_target = 'immediate'"),
         "{diagnosis:?}"
     );
-    assert!(!has_logged(harness.model(), "no standby.signal"));
+    assert!(!harness.mentions("standby.signal"), "{}", harness.journal());
 
     for line in diagnosis.fix {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
@@ -381,11 +399,7 @@ async fn fix_for_a_clone_removes_the_target_that_promoted_it(mut harness: Harnes
 
 async fn follow_all_names_a_standby_that_does_not_stream_yet(mut harness: Harness) {
     run(&mut harness, &["refuse s1 s2", "follow all s1"]).await;
-    assert!(
-        has_logged(harness.model(), "s2 doesn't stream:"),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_mentions("`why s2`");
     harness.close().await;
 }
 
@@ -396,7 +410,9 @@ async fn rewind_to_an_older_timeline_leaves_no_trace_of_the_newer(mut harness: H
     harness
         .command(&format!("shell s1 pg_ctl stop && {rewind} && pg_ctl start"))
         .await;
-    until_logged(&mut harness, "s1 was rewound").await;
+    harness
+        .until_entry(EntryKind::DataReplaced(name("s1")), Tone::Plain)
+        .await;
 
     // Without a WAL receiver, the lab goes by the files.
     harness.command("stop p").await;
@@ -412,13 +428,15 @@ async fn standby_that_was_a_primary_has_diverged(mut harness: Harness) {
     harness
         .command("shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start")
         .await;
-    until_logged(&mut harness, "s1 is a primary too").await;
+    harness
+        .until_entry(EntryKind::SecondPrimary(name("s1")), Tone::Bad)
+        .await;
     harness.psql("s1", "CREATE TABLE public.own ()").await;
     harness
         .command("shell s1 pg_ctl stop && touch $PGDATA/standby.signal && pg_ctl start")
         .await;
 
-    until_logged(&mut harness, "s1 has diverged from p").await;
+    harness.until_entry(EntryKind::Diverged(name("s1")), Tone::Bad).await;
     assert_eq!(problems(&harness.session.lab, "s1")[0].state, "diverged");
     harness.command("rejoin s1").await;
     assert_eq!(
@@ -451,7 +469,7 @@ async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Ha
 async fn deleted_rows_are_not_blamed_on_replication(mut harness: Harness) {
     until_more_writes(&mut harness).await;
     run(&mut harness, &["sql p TRUNCATE replab.writes", "verify"]).await;
-    assert!(has_logged(harness.model(), "the rows were deleted on p"));
+    harness.assert_entry(result_of("verify"), Tone::Warn);
 
     harness.command("switchover s1").await;
     until_more_writes(&mut harness).await;
@@ -460,9 +478,9 @@ async fn deleted_rows_are_not_blamed_on_replication(mut harness: Harness) {
     let counted = "SELECT n_tup_del FROM pg_stat_user_tables WHERE relname = 'writes'";
     harness.until_psql("s1", counted, "3").await;
     harness.command("verify").await;
-    let journal = harness.journal();
-    assert!(journal.contains("a DELETE has removed 3 rows on s1"), "{journal}");
-    assert!(!journal.contains("asynchronous commits"), "{journal}");
+    harness.assert_mentions("DELETE");
+    harness.assert_mentions("3 rows");
+    assert!(!harness.mentions("asynchronous"), "{}", harness.journal());
     harness.close().await;
 }
 
@@ -555,7 +573,7 @@ async fn archiver_that_has_ended_is_broken_before_it_counts_as_stalled(mut harne
     let is_stalled = |model: Model| model.node(&name("p")).unwrap().archiver_state() == Some(ArchiverState::Stalled);
     harness.until_true("a stalled archiver", is_stalled).await;
     harness.command("heal").await;
-    assert!(has_logged(harness.model(), "no fault to heal, but p doesn't archive"));
+    harness.assert_entry(result_of("heal"), Tone::Warn);
     harness.close().await;
 }
 
@@ -572,11 +590,61 @@ async fn restart_warns_of_a_standby_that_streams_only_for_moments(mut harness: H
     until_cause(&mut harness, "s1", "wal-removed").await;
 
     run(&mut harness, &["restart s1"; 5]).await;
-    let journal = harness.journal();
     assert_eq!(
-        journal.matches("s1 is restarted, but doesn't stream").count(),
-        5,
-        "{journal}"
+        harness.tones(&result_of("restart s1")),
+        [Tone::Warn; 5],
+        "{}",
+        harness.journal()
+    );
+    harness.close().await;
+}
+
+async fn cause_is_found_whatever_the_format_of_the_log(mut harness: Harness) {
+    let settings = [
+        ("log_error_verbosity", "verbose"),
+        ("log_error_verbosity", "terse"),
+        // The default of Amazon RDS, and a prefix without the process id.
+        ("log_line_prefix", "%t:%r:%u@%d:[%p]:"),
+        ("log_line_prefix", "user=%u,db=%d,time=%t "),
+    ];
+    for (number, (setting, value)) in settings.into_iter().enumerate() {
+        harness.psql("s1", "ALTER SYSTEM RESET log_error_verbosity").await;
+        harness
+            .psql("s1", &format!("ALTER SYSTEM SET {setting} = '{value}'"))
+            .await;
+        let slot = format!("missing_{number}");
+        harness
+            .psql("s1", &format!("ALTER SYSTEM SET primary_slot_name = '{slot}'"))
+            .await;
+        harness.psql("s1", "SELECT pg_reload_conf()").await;
+
+        let is_about_slot = |problem: &Diagnosis| problem.evidence.concat().contains(&slot);
+        let diagnosis = harness
+            .until_lab(value, |lab| problems(lab, "s1").into_iter().find(is_about_slot))
+            .await;
+        assert_eq!(diagnosis.cause, "slot-missing", "{setting} = {value}");
+        harness.command(&format!("shell p {}", diagnosis.fix[0].script)).await;
+        until_healthy(&mut harness, "s1").await;
+    }
+    harness.close().await;
+}
+
+async fn full_archive_is_no_full_data_disk(mut harness: Harness) {
+    run(&mut harness, &["archive on", "restart p"]).await;
+    harness
+        .psql("p", "ALTER SYSTEM SET archive_command = 'cp %p /dev/full'")
+        .await;
+    harness.psql("p", "SELECT pg_reload_conf()").await;
+    until_more_writes(&mut harness).await;
+    harness.psql("p", "SELECT pg_switch_wal()").await;
+
+    until_cause(&mut harness, "p", "archive-command-fails").await;
+    until_more_writes(&mut harness).await;
+    assert_eq!(
+        harness.count(&EntryKind::DiskFull(name("p"))),
+        0,
+        "{}",
+        harness.journal()
     );
     harness.close().await;
 }

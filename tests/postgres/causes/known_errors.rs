@@ -6,8 +6,9 @@ use replab_model::Lab;
 use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
 use replab_model::cluster::messages::WriterPlan;
 
-use super::{has_logged, problems, screen, until_cause, until_healthy};
+use super::{problems, screen, until_cause, until_healthy};
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 /// Makes s1 connect again.
 const RECONNECT: &str = "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 's1'";
@@ -154,10 +155,10 @@ async fn check(mut harness: Harness, cause: &str, node: &'static str, steps: Vec
     // A diverged standby has a sentence of its own.
     let is_in_journal = |lab: &Lab| {
         let mut texts = problems(lab, node).into_iter().map(|problem| match &*problem.state {
-            "diverged" => format!("`rejoin {node}` fixes it"),
+            "diverged" => format!("`rejoin {node}`"),
             _ => problem.explanation,
         });
-        texts.any(|text| has_logged(lab.first_group(), &text)).then_some(())
+        texts.any(|text| lab.mentions(&text)).then_some(())
     };
     harness.until_lab("the cause in the journal", is_in_journal).await;
 

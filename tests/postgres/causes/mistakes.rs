@@ -169,7 +169,9 @@ async fn check_new_standby(harness: &mut Harness, command: &str, old_primary: Op
     };
 
     let mut entries = harness.model().shared.journal.entries_since(first_entry);
-    let is_announced = entries.any(|entry| entry.text.contains("doesn't stream") && has_word(&entry.text, &node));
+    let is_announced = entries.any(|entry| {
+        matches!(entry.tone, Tone::Warn | Tone::Bad) && entry.text.contains("stream") && has_word(&entry.text, &node)
+    });
     drop(entries);
     if !is_announced {
         harness

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
@@ -56,11 +57,7 @@ async fn a_full_primary_counts_as_alive() {
     let clients = fill(&harness, "p").await;
     assert!(clients.len() > 5, "{}", clients.len());
     harness.command("auto-failover on timeout 1s").await;
-    harness
-        .until_true("the detector to say so", |m| {
-            m.shared.journal.entries().any(|e| e.text.starts_with("p is full"))
-        })
-        .await;
+    harness.until_entry(EntryKind::ProbeRefused, Tone::Warn).await;
 
     // Twice its timeout.
     harness

@@ -2,10 +2,11 @@
 
 use replab_model::Model;
 use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::ledger::count;
 
 use super::{
-    assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady, until_logged,
+    assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady,
     wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
@@ -164,11 +165,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
     // Repointed outside the lab, it may stream, and is reported as diverged.
     harness.command("fence s1").await;
     harness.command("rejoin s1").await;
-    until_logged(
-        &mut harness,
-        "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
-    )
-    .await;
+    harness.until_entry(EntryKind::TimelineIdClash, Tone::Warn).await;
 
     assert_eq!(
         (
@@ -179,11 +176,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
     );
     assert_standby_of(&mut harness, "s1", "s2").await;
     harness.until_psql("s1", own, "only s2").await;
-    until_logged(
-        &mut harness,
-        "c has diverged from s1: timeline 2 of s1 and timeline 2 of s2",
-    )
-    .await;
+    harness.until_entry(EntryKind::Diverged(name("c")), Tone::Bad).await;
 
     // The number of the next timeline hides it from pg_rewind, which looks for the last that both have.
     harness.command("switchover s1").await;

@@ -7,6 +7,7 @@ use super::{
     Harness, ROWS, Rate, WriterPlan, assert_standby_of, count, last_handover, last_rejoin, lost, name, quiesce,
     wait_for_writes,
 };
+use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan { clients: 1, rate: Rate::PerSecond(50), ..WriterPlan::default() };
     delayed_standby_survives_handovers
@@ -82,7 +83,7 @@ async fn delayed_standby_survives_handovers(mut harness: Harness) {
     );
     let journal = harness.journal();
     assert!(
-        journal.contains("s1 delays replay by 1h") && !journal.contains("firewall"),
+        harness.mentions("`set recovery_min_apply_delay 0 on s1`") && !harness.mentions("iptables"),
         "{journal}"
     );
     assert!(

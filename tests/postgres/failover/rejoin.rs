@@ -3,11 +3,13 @@
 use replab_model::Model;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::ledger::count;
 use replab_runtime::NodePath;
 
 use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { steady();
     ;
@@ -36,15 +38,16 @@ async fn diverged(harness: &mut Harness) -> u64 {
 
 /// Runs `rejoin p` and checks that stranded writes are reported before pg_rewind has discarded them.
 async fn rejoin_reports_first(harness: &mut Harness, only: u64) {
-    let finding = format!("{only} rows of the writer are only on p: stranded (");
-    let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
+    let earlier = harness.count(&EntryKind::StrandedRows);
     harness
         .session
         .submit("rejoin p".parse().unwrap(), CommandOrigin::User)
         .unwrap();
     let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
     let phase = harness
-        .until("the finding", |m| at(m, &finding).map(|_| phase(m)))
+        .until("the finding", |m| {
+            (m.count(&EntryKind::StrandedRows) > earlier).then(|| phase(m))
+        })
         .await;
     assert!(
         ["counting, cut off", "pg_rewind"]
@@ -55,12 +58,9 @@ async fn rejoin_reports_first(harness: &mut Harness, only: u64) {
     );
     assert!(harness.model().rejoins.is_empty());
     harness.until_true("the end of it", |m| m.shared.ops.is_empty()).await;
-    let text = harness.journal();
-    assert!(text.contains(&format!("{only} of them acknowledged")), "{text}");
-    assert!(
-        at(harness.model(), &finding) < at(harness.model(), "are discarded"),
-        "{text}"
-    );
+    harness.assert_mentions(&format!("{only} rows"));
+    harness.assert_mentions(&format!("{only} of them"));
+    harness.assert_entry(result_of("rejoin p"), Tone::Warn);
 }
 
 async fn the_old_primary_is_rewound(mut harness: Harness) {

@@ -5,16 +5,15 @@ use std::fs;
 use replab_model::Model;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::ledger::count;
 use replab_model::vocabulary::ids::OpId;
 use replab_runtime::NodePath;
 
-use super::{
-    ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, until_logged,
-    wait_for_writes,
-};
+use super::{ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
+use crate::support::journal::failure_of;
 
 everywhere! { steady();
     promotion_overrides_what_holds_replay_back
@@ -170,10 +169,10 @@ async fn absent_standby_is_repointed(mut harness: Harness) {
         harness.command("failover").await;
         harness.command("resume").await;
         assert_eq!(harness.model().primary, Some(name(new)), "the only one that answers");
-        until_logged(&mut harness, &format!("s2 still follows {old}")).await;
+        harness.until_entry(EntryKind::LateStandby, Tone::Warn).await;
         harness.command(cure).await;
         assert_standby_of(&mut harness, "s2", new).await;
-        until_logged(&mut harness, &format!("s2 is back and still follows {old}")).await;
+        harness.until_entry(EntryKind::LateStandbyReturned, Tone::Plain).await;
         harness
             .until_true("the model to know", |m| {
                 m.node(&name("s2")).unwrap().upstream == Some(name(new))
@@ -203,7 +202,7 @@ async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
         harness.command(command).await;
     }
 
-    until_logged(&mut harness, "s2 can't follow s1").await;
+    harness.until_entry(EntryKind::Diverged(name("s2")), Tone::Bad).await;
     let ahead = harness.psql("s2", ROWS).await;
     let new = harness.psql("s1", ROWS).await;
     assert!(
@@ -215,8 +214,8 @@ async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
         .try_command("start s2")
         .await
         .expect_err("its history is no part of its upstream's");
-    until_logged(&mut harness, "s2: requested timeline").await;
-    until_logged(&mut harness, "`rejoin s2` fixes it").await;
+    harness.until_mentioned("requested timeline").await;
+    harness.until_mentioned("`rejoin s2`").await;
     harness.command("rejoin s2").await;
     assert_standby_of(&mut harness, "s2", "s1").await;
     harness.until_psql("s2", ROWS, &new).await;
@@ -274,7 +273,7 @@ async fn no_promotion_without_fencing() {
             replab_model::cluster::command::CommandOrigin::User,
         )
         .unwrap();
-    until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
+    harness.until_entry(failure_of("failover"), Tone::Bad).await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     }

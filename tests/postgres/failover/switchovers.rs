@@ -5,12 +5,13 @@ use std::time::Duration;
 use replab_model::Model;
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::failover::lineage::RejoinedBy;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::ledger::count;
 use replab_model::commands::admit::check_admission;
 
 use super::{
     ROWS, acked, assert_refused, assert_standby_of, check_timings, fork_in, last_handover, last_rejoin, lost, quiesce,
-    steady, until_logged, wait_for_writes,
+    steady, wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
 
@@ -132,7 +133,7 @@ async fn lossy_switchover_is_aborted(mut harness: Harness) {
         "p is started again and stays the primary",
     ];
     assert!(words.iter().all(|part| why.contains(part)), "{why}");
-    until_logged(&mut harness, &why).await;
+    harness.until_mentioned(&why).await;
     assert_eq!(harness.model().primary, Some(name("p")));
 
     for (node, standby) in [("p", "f"), ("s1", "t"), ("s2", "t")] {
@@ -173,13 +174,9 @@ async fn a_laggard_is_promoted_with_a_warning(mut harness: Harness) {
         })
         .await;
     harness.command("promote s1").await;
-    until_logged(
-        &mut harness,
-        "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1",
-    )
-    .await;
+    harness.until_entry(EntryKind::StandbyAhead, Tone::Warn).await;
     harness.command("follow all s1").await;
-    until_logged(&mut harness, "s2 can't follow s1").await;
+    harness.until_entry(EntryKind::Diverged(name("s2")), Tone::Bad).await;
     let only = all.parse::<u64>().unwrap() - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(
         only >= 100,

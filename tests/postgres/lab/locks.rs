@@ -1,14 +1,10 @@
 //! A lock that clients wait for is reported with its holder.
 
-use replab_model::Model;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 
-use crate::support::harness::Harness;
-
-fn logged(model: Model, text: &str) -> bool {
-    model.shared.journal.entries().any(|entry| entry.text.contains(text))
-}
+use crate::support::harness::{Harness, name};
 
 #[lab_test(multi_thread)]
 #[ignore = "long: the extended suite runs it"]
@@ -19,21 +15,12 @@ async fn blocking_session_is_reported() {
     };
 
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;
-    harness
-        .until_true("a word of the lock", |m| logged(m, "wait for a lock on replab.writes"))
-        .await;
+    harness.until_entry(EntryKind::LockWait(name("p")), Tone::Warn).await;
+    harness.assert_mentions("replab.writes");
     let pid = harness.psql("p", "SELECT pid FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND granted AND relation = 'replab.writes'::regclass");
     let pid = pid.await;
-    assert!(
-        logged(harness.model(), &format!("pg_terminate_backend({pid})")),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_mentions(&format!("pg_terminate_backend({pid})"));
     harness.command("sql p:report ROLLBACK").await;
-    harness
-        .until_true("that this is over", |m| {
-            logged(m, "no session on p waits for a lock any more")
-        })
-        .await;
+    harness.until_entry(EntryKind::LockWait(name("p")), Tone::Good).await;
     harness.close().await;
 }

@@ -1,9 +1,11 @@
 //! A query that exceeds a node's memory is reported as out of memory, not only as a crash.
 
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 
-use crate::support::harness::Harness;
+use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM generate_series(1, 900000)";
 
@@ -19,12 +21,7 @@ async fn out_of_memory_query_is_reported() {
     };
 
     assert!(harness.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
-    let text = |m: replab_model::Model| {
-        m.shared
-            .journal
-            .entries()
-            .any(|e| e.text.contains("has used up its 512 MB of memory"))
-    };
+    let text = |m: replab_model::Model| m.has(EntryKind::OutOfMemory(name("p")), Tone::Bad) && m.mentions("512 MB");
     harness.until_true("the cause", text).await;
     harness.until_psql("p", "SELECT 1", "1").await;
     harness.close().await;

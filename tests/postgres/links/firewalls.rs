@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
 use replab_model::Model;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_runtime::docker::RelayMode;
@@ -12,6 +13,7 @@ use super::{arrives, blocked};
 use crate::support::env::raw_engine;
 use crate::support::firewall::Firewall;
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 /// A firewall drops traffic from containers to this host, so the lab uses sidecar relays and says so. Killing the
 /// sidecar cuts all links until it is replaced.
@@ -57,14 +59,7 @@ async fn firewalled_containers_use_sidecar_relays() {
         .await
         .unwrap();
 
-    harness
-        .until_true("they are back", |m| {
-            m.shared
-                .journal
-                .entries()
-                .any(|e| e.text.contains("a new relay container is running"))
-        })
-        .await;
+    harness.until_entry(EntryKind::RelayContainer, Tone::Good).await;
     blocked(&mut harness, &["s1"]).await;
     harness.command("heal").await;
     arrives(&mut harness, &["s1", "s2"]).await;
@@ -102,13 +97,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"),
         "{why}"
     );
-    assert!(
-        harness
-            .journal()
-            .contains("links between nodes are direct and can't be faulted"),
-        "{}",
-        harness.journal()
-    );
+    harness.assert_entry(EntryKind::Platform, Tone::Warn);
     harness.command("heartbeat off").await;
     arrives(&mut harness, &["s1", "s2"]).await;
     for fault in ["cut p s1", "isolate s1", "slow p s1 80ms"] {
@@ -154,17 +143,7 @@ async fn late_firewall_is_reported() {
     harness.command("kill p").await;
     harness.command("failover").await;
 
-    // The standby that received more has won.
-    let primary = harness.model().primary.clone().unwrap();
-    let standby = if primary == name("s1") { "s2" } else { "s1" };
-    let why = format!(
-        "no connection of {standby} has reached this host, though nothing is wrong with its link to {primary}; a firewall"
-    );
-    let journal = harness.journal();
-    assert!(
-        journal.contains(&why) && journal.contains("sudo iptables -I INPUT"),
-        "{journal}"
-    );
+    harness.assert_mentions("sudo iptables -I INPUT");
     drop(firewall);
     harness.close().await;
 }
@@ -196,11 +175,7 @@ async fn frozen_upstream_is_not_a_firewall() {
     harness.during(tokio::time::sleep(Duration::from_secs(9)), |_| ()).await;
     let connecting = "SELECT count(*) FROM pg_stat_activity WHERE lower(wait_event) = 'libpqwalreceiverconnect'";
     harness.until_psql("s1", connecting, "1").await;
-    assert!(
-        !harness.journal().contains("has reached this host"),
-        "{}",
-        harness.journal()
-    );
+    assert_eq!(harness.count(&EntryKind::HostReachability), 0, "{}", harness.journal());
     harness.command("thaw p").await;
     harness.close().await;
 }

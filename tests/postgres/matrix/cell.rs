@@ -8,7 +8,7 @@ use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
 use replab_model::cluster::command::{CommandOrigin, Rate};
-use replab_model::cluster::journal::{Actor, Tone};
+use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::nodes::topology::Topology;
@@ -18,7 +18,7 @@ use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::terms::SyncState;
 use replab_model::{Model, Stamp};
 
-use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
+use super::faults::{Entry, HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
 
 const CLIENTS: u32 = 4;
 /// Where commits continue, more than this many are acknowledged before recovery begins.
@@ -37,8 +37,8 @@ const STALL_US: i64 = 1_500_000;
 struct Cell {
     fault: &'static str,
     symptom: Symptom,
-    /// The lab's messages before recovery, with numbers removed.
-    messages: Vec<String>,
+    /// The journal from the fault until the recovery.
+    messages: Vec<JournalEntry>,
 }
 
 /// Whether the matrix has this cell on this backend. As processes a lab may have PostgreSQL 15, which several primaries
@@ -122,7 +122,7 @@ impl CellRun {
         self.inject(&mut harness).await;
         let symptom = self.watch(&mut harness).await;
 
-        let messages = warnings_since(harness.model(), began);
+        let messages = entries_since(harness.model(), began);
         self.recover(&mut harness).await;
         if mode.has_masters() {
             self.verify_copies(&mut harness).await;
@@ -154,22 +154,30 @@ impl CellRun {
 
     /// Asserts that the required messages appeared, and that waiting commits are reported only where possible.
     fn assert_messages(&self, cell: &Cell, mode: &Mode) {
-        let reported = |words: &str| cell.messages.iter().any(|text| text.contains(words));
-        for words in self.row.says {
+        let commands = match self.row.injection {
+            Injection::Commands(commands) => commands,
+            Injection::Backend | Injection::Slot | Injection::Engine => &[],
+        };
+        let results = commands.iter().map(|command| Entry::ResultOf(command));
+        for wanted in results.chain(self.row.reports.iter().copied()) {
             assert!(
-                reported(words),
-                "{}, {}: \"{words}\" isn't reported: {:#?}",
+                cell.messages.iter().any(|entry| wanted.matches(entry)),
+                "{}, {}: {wanted:?} isn't reported: {:#?}",
                 cell.fault,
                 mode.name,
                 cell.messages
             );
         }
+        let cannot_apply = |entry: &JournalEntry| entry.kind == EntryKind::Subscription && entry.tone == Tone::Bad;
         assert!(
-            !reported("can't apply a change"),
+            !cell.messages.iter().any(cannot_apply),
             "no primary wrote what another can't have: {:#?}",
             cell.messages
         );
-        let waits = reported("wait for a synchronous standby");
+        let waits = cell
+            .messages
+            .iter()
+            .any(|entry| matches!(entry.kind, EntryKind::BlockedCommits(1..)));
         assert!(
             mode.guarantees || !waits,
             "{}, {}: {:#?}",
@@ -262,7 +270,7 @@ impl CellRun {
             _ => None,
         };
         let is_shown = |m: Model| match (&self.row.shown, &condition) {
-            (Indication::Logged(part), _) => m.shared.journal.entries().any(|e| e.text.contains(part)),
+            (Indication::Logged(wanted), _) => m.shared.journal.entries().any(|entry| wanted.matches(entry)),
             (Indication::Engine, _) => m.shared.engine_down.is_some(),
             (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.holds_with_value(m).0),
         };
@@ -470,33 +478,9 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
     harness.until_true("the primary to answer", is_primary).await;
 }
 
-/// The lab's warnings since then, with numbers removed so that runs are comparable.
-fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
-    let amiss = |e: &&replab_model::cluster::journal::JournalEntry| {
-        e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
-    };
-    let mut messages: Vec<String> = Vec::new();
-    for text in model
-        .shared
-        .journal
-        .entries()
-        .filter(amiss)
-        .map(|e| without_numbers(&e.text))
-    {
-        if !messages.contains(&text) {
-            messages.push(text);
-        }
-    }
-    messages
-}
-
-/// Numbers that stand alone become an ellipsis; those of names stay.
-fn without_numbers(text: &str) -> String {
-    let number = |word: &str| word.starts_with(|c: char| c.is_ascii_digit());
-    text.split(' ')
-        .map(|word| if number(word) { "…" } else { word })
-        .collect::<Vec<_>>()
-        .join(" ")
+fn entries_since(model: Model, since: Stamp) -> Vec<JournalEntry> {
+    let entries = model.shared.journal.entries();
+    entries.filter(|entry| entry.at >= since).cloned().collect()
 }
 
 /// What the clients observed.

@@ -1,6 +1,12 @@
 //! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each
 //! pair.
 
+use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
+use replab_model::vocabulary::terms::WalStatus;
+
+use crate::support::harness::name;
+use crate::support::journal::result_of;
+
 /// How commits are acknowledged.
 pub struct Mode {
     pub name: &'static str,
@@ -63,12 +69,40 @@ pub enum Injection {
     Engine,
 }
 
+/// An entry of the journal that reports a fault.
+#[derive(Clone, Copy, Debug)]
+pub enum Entry {
+    /// The result of this command.
+    ResultOf(&'static str),
+    /// s1 is silent, or isn't connected any more.
+    StandbyLost,
+    /// A server process of this node was killed.
+    Crash(&'static str),
+    SlotLost(&'static str),
+    SubscriptionStopped,
+    EngineSilent,
+}
+
+impl Entry {
+    pub fn matches(self, entry: &JournalEntry) -> bool {
+        let kind = match self {
+            Self::ResultOf(command) => result_of(command),
+            Self::StandbyLost => EntryKind::LinkState(name("s1")),
+            Self::Crash(node) => EntryKind::Crash(name(node)),
+            Self::SlotLost(slot) => EntryKind::SlotStatus(slot.to_owned(), WalStatus::Lost),
+            Self::SubscriptionStopped => EntryKind::Subscription,
+            Self::EngineSilent => EntryKind::Engine,
+        };
+        entry.kind == kind && matches!(entry.tone, Tone::Warn | Tone::Bad)
+    }
+}
+
 /// How the lab shows it.
 pub enum Indication {
     /// This condition of the scenario format holds.
     Holds(&'static str),
-    /// The journal says this.
-    Logged(&'static str),
+    /// The journal has this entry.
+    Logged(Entry),
     /// The engine is shown as silent.
     Engine,
 }
@@ -109,8 +143,8 @@ pub struct MatrixFault {
     pub name: &'static str,
     pub injection: Injection,
     pub shown: Indication,
-    /// What the lab must say of it, in every mode; numbers left out.
-    pub says: &'static [&'static str],
+    /// What the journal must report in every mode, besides the results of the injected commands.
+    pub reports: &'static [Entry],
     /// The commands that recover from it.
     pub recovery: &'static [&'static str],
     /// What the clients see under async, FIRST, ANY and local, in the order of [`MODES`]; between primaries all are the
@@ -134,7 +168,6 @@ use Symptom::{Continues, Ends, Pauses, Reconnects, Waits};
 const FAILOVER: &[&str] = &["failover", "rejoin p"];
 /// p answers still, but for its links.
 const FAILOVER_AND_HEAL: &[&str] = &["failover", "heal", "rejoin p"];
-const SILENT: &str = "s1 has not answered p for … s; PostgreSQL still calls it \"streaming\"";
 /// Undone by `heal`; the primary stayed healthy throughout.
 pub const HEAL: &[&str] = &["heal"];
 
@@ -142,14 +175,14 @@ const fn of_links(
     key: &'static str,
     name: &'static str,
     cut: &'static [&'static str],
-    says: &'static [&'static str],
+    reports: &'static [Entry],
 ) -> MatrixFault {
     MatrixFault {
         key,
         name,
         injection: Injection::Commands(cut),
         shown: Indication::Holds("link(s1) = last-known"),
-        says,
+        reports,
         recovery: HEAL,
         symptoms: [Continues, Pauses, Continues, Continues],
         loses: false,
@@ -161,14 +194,14 @@ const fn of_primary(
     name: &'static str,
     injection: &'static [&'static str],
     symptom: Symptom,
-    says: &'static [&'static str],
+    reports: &'static [Entry],
 ) -> MatrixFault {
     MatrixFault {
         key,
         name,
         injection: Injection::Commands(injection),
         shown: Indication::Holds("link(s1) = last-known"),
-        says,
+        reports,
         recovery: FAILOVER,
         symptoms: [symptom; 4],
         loses: false,
@@ -178,23 +211,11 @@ const fn of_primary(
 pub const FAULTS: &[MatrixFault] = &[
     MatrixFault {
         shown: Indication::Holds("state(p) = down"),
-        ..of_primary(
-            "kill-primary",
-            "The primary is killed",
-            &["kill p"],
-            Ends,
-            &["p is killed: no server accepts writes until"],
-        )
+        ..of_primary("kill-primary", "The primary is killed", &["kill p"], Ends, &[])
     },
     MatrixFault {
         shown: Indication::Holds("state(p) = frozen"),
-        ..of_primary(
-            "freeze-primary",
-            "The primary is frozen",
-            &["freeze p"],
-            Waits,
-            &["p is frozen: connected but silent"],
-        )
+        ..of_primary("freeze-primary", "The primary is frozen", &["freeze p"], Waits, &[])
     },
     MatrixFault {
         recovery: FAILOVER_AND_HEAL,
@@ -203,7 +224,7 @@ pub const FAULTS: &[MatrixFault] = &[
             "The primary is cut off from all nodes and its clients",
             &["isolate p"],
             Waits,
-            &["every link of p is cut, silently", SILENT],
+            &[Entry::StandbyLost],
         )
     },
     MatrixFault {
@@ -213,23 +234,20 @@ pub const FAULTS: &[MatrixFault] = &[
             "kill-standby",
             "A standby is killed",
             &["kill s1"],
-            &["s1 is killed", "s1 is not connected to p any more"],
+            &[Entry::StandbyLost],
         )
     },
     of_links(
         "freeze-standby",
         "A standby is frozen",
         &["freeze s1"],
-        &[
-            "s1 is frozen: connected but silent",
-            "s1 is silent, and on p PostgreSQL still calls it \"streaming\"",
-        ],
+        &[Entry::StandbyLost],
     ),
     of_links(
         "cut-standby",
         "A standby is cut off",
         &["cut p s1"],
-        &["the link between p and s1 is cut, silently", SILENT],
+        &[Entry::StandbyLost],
     ),
     MatrixFault {
         recovery: FAILOVER_AND_HEAL,
@@ -239,21 +257,21 @@ pub const FAULTS: &[MatrixFault] = &[
             "cut-group",
             "The primary and its clients are cut off from both standbys",
             &["cut p | s1 s2"],
-            &["every link between p and s1, s2 is cut, silently", SILENT],
+            &[Entry::StandbyLost],
         )
     },
     of_links(
         "cut-one-way",
         "A standby's replies are cut off",
         &["cut s1 -> p"],
-        &["p hears nothing from s1, and s1 still hears p", SILENT],
+        &[Entry::StandbyLost],
     ),
     MatrixFault {
         key: "kill-backend",
         name: "One backend of the primary is killed",
         injection: Injection::Backend,
-        shown: Indication::Logged("a server process of p was killed"),
-        says: &["a server process of p was killed: PostgreSQL ends all its sessions and recovers"],
+        shown: Indication::Logged(Entry::Crash("p")),
+        reports: &[Entry::Crash("p")],
         recovery: &[],
         symptoms: [Reconnects; 4],
         loses: false,
@@ -263,7 +281,7 @@ pub const FAULTS: &[MatrixFault] = &[
         name: "A standby's slot is lost",
         injection: Injection::Slot,
         shown: Indication::Holds("slot_status(s1) = lost"),
-        says: &["s1 is not connected to p any more", "the slot s1 on p is lost"],
+        reports: &[Entry::StandbyLost, Entry::SlotLost("s1")],
         recovery: &["remove s1", "add s1"],
         symptoms: [Continues; 4],
         loses: false,
@@ -273,7 +291,7 @@ pub const FAULTS: &[MatrixFault] = &[
         name: "Replay is paused on a standby",
         injection: Injection::Commands(&["replay pause s1"]),
         shown: Indication::Holds("replay_paused(s1) = yes"),
-        says: &["replay on s1 is paused: it receives and flushes, but shows nothing new"],
+        reports: &[],
         recovery: HEAL,
         symptoms: [Continues; 4],
         loses: false,
@@ -283,7 +301,7 @@ pub const FAULTS: &[MatrixFault] = &[
         name: "The engine stops answering",
         injection: Injection::Engine,
         shown: Indication::Engine,
-        says: &["the engine stopped answering", "showing the last known state"],
+        reports: &[Entry::EngineSilent],
         recovery: &[],
         symptoms: [Continues; 4],
         loses: false,
@@ -296,14 +314,14 @@ const fn between(
     name: &'static str,
     injection: &'static [&'static str],
     (shown, symptom): (&'static str, Symptom),
-    says: &'static [&'static str],
+    reports: &'static [Entry],
 ) -> MatrixFault {
     MatrixFault {
         key,
         name,
         injection: Injection::Commands(injection),
         shown: Indication::Holds(shown),
-        says,
+        reports,
         recovery: HEAL,
         symptoms: [symptom; 4],
         loses: false,
@@ -317,40 +335,34 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
         "a is killed",
         &["kill a"],
         ("state(a) = down", Ends),
-        &["a is killed"],
+        &[],
     ),
     between(
         "freeze-primary",
         "a is frozen",
         &["freeze a"],
         ("state(a) = frozen", Waits),
-        &["a is frozen"],
+        &[],
     ),
     between(
         "cut-primary",
         "a is cut off from all nodes and its clients",
         &["isolate a"],
         ("streaming_subscriptions(a) = 0", Waits),
-        &["every link of a is cut"],
+        &[],
     ),
     MatrixFault {
-        shown: Indication::Logged("b is killed"),
-        ..between(
-            "kill-standby",
-            "b is killed",
-            &["kill b"],
-            ("", Continues),
-            &["no server of group b accepts writes"],
-        )
+        shown: Indication::Logged(Entry::ResultOf("kill b")),
+        ..between("kill-standby", "b is killed", &["kill b"], ("", Continues), &[])
     },
     MatrixFault {
-        shown: Indication::Logged("b is frozen"),
+        shown: Indication::Logged(Entry::ResultOf("freeze b")),
         ..between(
             "freeze-standby",
             "b is frozen",
             &["freeze b"],
             ("", Continues),
-            &["nothing that b writes reaches a any more"],
+            &[Entry::SubscriptionStopped],
         )
     },
     between(
@@ -358,7 +370,7 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
         "b is cut off from a",
         &["cut a b"],
         ("streaming_subscriptions(a) = 1", Continues),
-        &["nothing that a writes reaches b any more"],
+        &[Entry::SubscriptionStopped],
     ),
     between(
         "cut-group",
@@ -372,23 +384,23 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
         "the link from b to a is cut",
         &["cut b -> a"],
         ("streaming_subscriptions(a) = 1", Continues),
-        &["nothing that b writes reaches a any more"],
+        &[Entry::SubscriptionStopped],
     ),
     MatrixFault {
         injection: Injection::Backend,
-        shown: Indication::Logged("a server process of a was killed"),
+        shown: Indication::Logged(Entry::Crash("a")),
         recovery: &[],
         ..between(
             "kill-backend",
             "One backend of a is killed",
             &[],
             ("", Reconnects),
-            &["a server process of a was killed"],
+            &[Entry::Crash("a")],
         )
     },
     MatrixFault {
         injection: Injection::Slot,
-        shown: Indication::Logged("the slot a_to_b on a is lost"),
+        shown: Indication::Logged(Entry::SlotLost("a_to_b")),
         recovery: &["start b", "leave b", "join a b", "join b c"],
         loses: true,
         ..between(
@@ -396,7 +408,7 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
             "b's slot on a is lost",
             &[],
             ("", Continues),
-            &["b gets nothing more of what a writes"],
+            &[Entry::SlotLost("a_to_b")],
         )
     },
     MatrixFault {
@@ -408,7 +420,7 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
             "The engine stops answering",
             &[],
             ("", Continues),
-            &["the engine stopped answering"],
+            &[Entry::EngineSilent],
         )
     },
 ];

@@ -9,6 +9,7 @@ use replab_model::cluster::work::verdict::Verdict;
 
 use super::play::capture;
 use crate::support::harness::{Harness, name};
+use crate::support::journal::HasJournal as _;
 
 /// Plays this many steps on a lab with one primary and its standbys, and closes it. Every fourth step is a promotion.
 pub async fn assert_lab_follows(harness: Harness, seed: u64, steps: u32) {
@@ -46,7 +47,7 @@ pub async fn assert_lab_follows(harness: Harness, seed: u64, steps: u32) {
         Verdict::Sound,
         "seed {seed}\n{journal}"
     );
-    assert!(!journal.contains("went down unexpectedly"), "seed {seed}\n{journal}");
+    assert!(!harness.has_unexpected_exit(), "seed {seed}\n{journal}");
     harness.close().await;
 }
 

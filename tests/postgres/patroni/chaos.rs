@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use replab_chaos::patroni::generate_scenario_draft;
+use replab_model::cluster::journal::EntryKind;
 use replab_model::lessons::script::Script;
 use replab_report::Report;
 use replab_ui::Panel;
@@ -125,7 +126,7 @@ async fn play(seed: u64) {
 
         // Likewise, etcd may have failed and recovered between them. The screen then rightly shows no holder.
         let mut journal = lab.model().shared.journal.entries();
-        let has_etcd_changed = journal.any(|entry| entry.at >= began && entry.text.starts_with("etcd "));
+        let has_etcd_changed = journal.any(|entry| entry.at >= began && is_about_etcd(&entry.kind));
         if has_etcd_changed && panel.contains("lease ? unknown") {
             before.leader_key.clear();
         }
@@ -166,4 +167,12 @@ seeds! {
     seed_08: 8,
     seed_09: 9,
     seed_10: 10,
+}
+
+fn is_about_etcd(kind: &EntryKind) -> bool {
+    *kind == EntryKind::EtcdQuorum
+        || kind
+            .commands()
+            .iter()
+            .any(|command| command.to_string().starts_with("etcd "))
 }

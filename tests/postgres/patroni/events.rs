@@ -1,7 +1,7 @@
 //! What Patroni does after each kind of fault, and how many writes that loses. Upper limits of times are generous, for a
 //! busy machine.
 
-use replab_model::cluster::journal::Actor;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::verdict::Verdict;
 
 use super::{
@@ -56,11 +56,8 @@ async fn skipped_lease_shortens_the_failover(lab: &mut Harness) {
     run_all(lab, &["kill p", "lease skip"]).await;
     until_failed_over(lab).await;
     assert_holds(lab, "rto < 15s");
-    let by_patroni = |part| {
-        let mut entries = lab.model().shared.journal.entries();
-        entries.any(|entry| entry.actor == Actor::Patroni && entry.text.contains(part))
-    };
-    assert!(by_patroni("the lab has skipped its lease") && by_patroni("holds the leader key"));
+    lab.assert_entry(EntryKind::LeaderKey, Tone::Warn);
+    lab.assert_entry(EntryKind::LeaderKey, Tone::Plain);
 
     let leader = shell(lab, "s1", "etcdctl get /service/lab/leader --print-value-only").await;
     assert_holds(lab, &format!("clients_at = {leader}"));
@@ -92,7 +89,7 @@ async fn switchover_loses_nothing(lab: &mut Harness) {
     lab.command("switchover s2").await;
     until_failed_over(lab).await;
     assert_holds(lab, "rto < 15s");
-    assert!(lab.journal().contains("`patronictl switchover --candidate s2 --force`"));
+    lab.assert_mentions("`patronictl switchover --candidate s2 --force`");
     until(lab, "streaming = 2").await;
     assert_eq!(count_lost_soundly(lab).await, 0);
 }

@@ -1,5 +1,6 @@
 //! Mistakes in the shell under Patroni: the lab says why a node is broken, and what it shows repairs that.
 
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::diagnosis::explanation::Diagnosis;
 
 use super::{assert_holds, assert_holds_for, count_lost_soundly, run_all, shell, until, until_cause, until_writes};
@@ -77,7 +78,7 @@ async fn server_that_is_stopped_during_a_pause_stays_down(lab: &mut Harness) {
     shell(lab, "s1", "pg_ctl stop").await;
     let diagnosis = until_explained(lab, "s1", "The cluster is paused").await;
     let _ = lab.try_command("heal").await;
-    assert!(lab.journal().contains("s1 stays as it is while the cluster is paused"));
+    lab.assert_entry(EntryKind::NotHealed, Tone::Warn);
 
     type_fix(lab, &diagnosis).await;
     until(lab, "streaming = 2").await;

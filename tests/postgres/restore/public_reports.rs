@@ -1,6 +1,9 @@
 //! Accidents from public bug reports; docs/archive.md has their links.
 
-use super::{Harness, Rate, WriterPlan, assert_logged, assert_refused, counts, start_archiving, write};
+use replab_model::cluster::journal::Tone;
+
+use super::{Harness, Rate, WriterPlan, assert_refused, counts, start_archiving, write};
+use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
     ;
@@ -20,7 +23,7 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {
     harness.until_psql("p", "SHOW archive_command", "true").await;
     write(&mut harness, 20).await;
     harness.command("archive switch").await;
-    assert_logged(&harness, "but the lab's archive doesn't have it");
+    harness.assert_entry(result_of("archive switch"), Tone::Warn);
     harness.psql("p", "ALTER SYSTEM RESET archive_command").await;
     harness.psql("p", "SELECT pg_reload_conf()").await;
     let is_reset = "SELECT current_setting('archive_command') <> 'true'";
@@ -33,7 +36,7 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {
     );
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [10, 0, 25]);
-    assert_logged(&harness, "The archive has a hole");
+    harness.assert_entry(result_of("restore r"), Tone::Bad);
     harness.close().await;
 }
 
@@ -117,7 +120,8 @@ async fn truncated_segment_does_not_count_as_archived(mut harness: Harness) {
         ))
         .await;
     harness.command("archive switch").await;
-    assert_logged(&harness, "has not archived it: its archive_command fails");
+    assert_eq!(harness.tones(&result_of("archive switch")).last(), Some(&Tone::Warn));
+    harness.assert_mentions("archive_command");
     assert_eq!(
         harness.model().restorable().map(|found| found.end.to_string()),
         Some(segment.clone())

@@ -1,0 +1,79 @@
+//! Questions about the journal that don't depend on its wording.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use replab_model::Model;
+use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
+
+pub fn accepted(command: &str) -> EntryKind {
+    EntryKind::Command(command.parse().unwrap())
+}
+
+pub fn refusal_of(command: &str) -> EntryKind {
+    EntryKind::CommandRefused(command.parse().unwrap())
+}
+
+pub fn result_of(command: &str) -> EntryKind {
+    EntryKind::CommandDone(command.parse().unwrap())
+}
+
+/// It stands for a failure with any error.
+pub fn failure_of(command: &str) -> EntryKind {
+    EntryKind::CommandFailed(command.parse().unwrap(), "".into())
+}
+
+fn kind_of(entry: &JournalEntry) -> EntryKind {
+    if let EntryKind::CommandFailed(command, _) = &entry.kind {
+        EntryKind::CommandFailed(command.clone(), "".into())
+    } else {
+        entry.kind.clone()
+    }
+}
+
+/// Something that has a journal.
+pub trait HasJournal {
+    fn journal_entries(&self) -> &Journal;
+
+    /// The tones of the entries of this kind, oldest first.
+    fn tones(&self, kind: &EntryKind) -> Vec<Tone> {
+        let entries = self.journal_entries().entries();
+        let of_kind = entries.filter(|entry| kind_of(entry) == *kind);
+        of_kind.map(|entry| entry.tone).collect()
+    }
+
+    fn count(&self, kind: &EntryKind) -> usize {
+        self.tones(kind).len()
+    }
+
+    fn has(&self, kind: EntryKind, tone: Tone) -> bool {
+        self.tones(&kind).contains(&tone)
+    }
+
+    fn last_kind(&self) -> EntryKind {
+        kind_of(self.journal_entries().entries().next_back().expect("an entry"))
+    }
+
+    /// Whether an entry has this value: a name, a number, a command, or a quotation from another program. Never pass
+    /// replab's own words.
+    fn mentions(&self, value: &str) -> bool {
+        self.journal_entries().entries().any(|entry| entry.text.contains(value))
+    }
+
+    /// Whether any node went down although nobody had asked for it.
+    fn has_unexpected_exit(&self) -> bool {
+        let mut entries = self.journal_entries().entries();
+        entries.any(|entry| matches!(entry.kind, EntryKind::Exited(_)) && entry.tone == Tone::Bad)
+    }
+}
+
+impl HasJournal for Model<'_> {
+    fn journal_entries(&self) -> &Journal {
+        &self.shared.journal
+    }
+}
+
+impl HasJournal for replab_model::Lab {
+    fn journal_entries(&self) -> &Journal {
+        &self.shared.journal
+    }
+}
