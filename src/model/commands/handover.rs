@@ -39,7 +39,7 @@ impl CommandHandler for HandoverCommand {
                 format!("{n} ends recovery here, and can replay no later WAL. The cluster is not affected.")
             }
             Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
-                Some(ahead) => format!("{ahead} {n} can still be promoted."),
+                Some(ahead) => format!("{} {n} can still be promoted.", ahead.text),
                 None => format!("No standby is known to be ahead of {n}."),
             },
             Self::Fence(n) => {

@@ -155,7 +155,7 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
     }
 }
 
-/// Reports that an idle session ended. If its server is down, that is reported already.
+/// Reports that an idle session ended. If its server is known to be down, that is reported already.
 pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
         let text = wording::describe_lost_session(model.view(), name, &node, message);

@@ -10,6 +10,7 @@ use replab_model::cluster::nodes::sample::{Observation, Sample};
 use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
 use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 use replab_model::vocabulary::ids::OpId;
+use replab_model::vocabulary::sentences::Spoiler;
 use replab_report::Report;
 
 use super::{brought_up, primary};
@@ -290,6 +291,12 @@ fn promoting_a_laggard_names_who_is_ahead() {
     lab.command("promote s1");
     assert!(lab.has(EntryKind::StandbyAhead, Tone::Warn));
     assert_snapshot!(journals());
+
+    let warning = lab.model.shared.journal.entries().next_back().unwrap().sentences();
+    assert_snapshot!(
+        "laggard_warning_during_a_question",
+        warning.without(Spoiler::Prediction)
+    );
 }
 
 /// A running primary keeps what the promoted one lacks; of one that is gone only the standbys can be compared.

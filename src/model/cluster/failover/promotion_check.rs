@@ -3,6 +3,7 @@
 
 use crate::cluster::failover::election::{Election, PollAnswer};
 use crate::cluster::journal::Tone;
+use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Node, NodeName, Stamp};
 
@@ -38,7 +39,11 @@ impl Group {
 
     /// What promoting `chosen` would mean, in sentences: which nodes are ahead of it, and what its delay or recovery
     /// target does. None if there is nothing to warn about.
-    pub(crate) fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
+    pub(crate) fn promotion_warning(
+        &self,
+        chosen: &NodeName,
+        format_lead: impl Fn(u64) -> String,
+    ) -> Option<Sentences> {
         if self.is_restored_copy(chosen) {
             return None;
         }
@@ -50,17 +55,18 @@ impl Group {
             .partition(|(n, _)| primary(n));
         let describe_lead =
             |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", format_lead(*bytes));
-        let mut sentences: Vec<String> = standbys.iter().map(describe_lead).collect();
+        let mut warning = Sentences::from(joined(standbys.iter().map(describe_lead), " "));
 
         if !standbys.is_empty() {
             let names = joined(standbys.iter().map(|(n, _)| n), " and ");
-            sentences.push(format!(
+            let prediction = format!(
                 "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind discards them."
-            ));
+            );
+            warning = warning.then(Sentences::spoiler(Spoiler::Prediction, prediction));
         }
 
         if let Some(target) = self.node(chosen).and_then(Node::recovery_target) {
-            sentences.push(format!(
+            warning = warning.then(format!(
                 "{chosen} replays no WAL after its recovery target ({target}), even if it has received it."
             ));
         }
@@ -69,7 +75,7 @@ impl Group {
             .node(chosen)
             .is_some_and(|node| node.apply_delay_ms().is_some() && node.recovery_target().is_none())
         {
-            sentences.push(format!(
+            warning = warning.then(format!(
                 "{chosen} is delayed, but a promotion first replays all WAL that it has received. Only a recovery target keeps the older state."
             ));
         }
@@ -80,14 +86,14 @@ impl Group {
             } else {
                 "runs"
             };
-            sentences.push(format!(
+            warning = warning.then(format!(
                 "{p} is a primary that {state}, and ahead of {chosen} by {}. {chosen} will lack that, and {p} stays a second primary until it \
                  is fenced.",
                 format_lead(bytes)
             ));
         }
 
-        (!sentences.is_empty()).then(|| sentences.join(" "))
+        (!warning.text.is_empty()).then_some(warning)
     }
 
     /// Why the durability guarantee doesn't cover a promotion without an election, if so (see `election`). If the node
