@@ -268,6 +268,7 @@ fn lesson_stops_when_its_action_fails() {
     assert_eq!(script.chapter_of(script.current_index()), Some((1, "First")));
     assert_eq!(script.passed_and_failed_counts(), (0, 1), "what failed counts");
     assert_eq!(lab.model.last_kind(), EntryKind::Lesson);
+    insta::assert_snapshot!(lab.model.shared.journal.entries().next_back().unwrap().text);
     let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
     assert_eq!(
         (notes.step, notes.state.as_str(), &notes.next, &notes.next_note),

@@ -1,6 +1,7 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
 use insta::assert_snapshot;
+use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
@@ -146,7 +147,11 @@ fn long_refusal_is_shown_once() {
 
 #[test]
 fn cause_of_a_handover_depends_on_how_the_key_ended() {
-    for (left_s, skips) in [(0, false), (12, false), (12, true)] {
+    for (left_s, skips, cause) in [
+        (0, false, FailoverCause::LeaseExpired),
+        (12, false, FailoverCause::KeyReleased),
+        (12, true, FailoverCause::LeaseSkipped),
+    ] {
         let mut lab = healthy_lab();
         lab.command_ok("kill p");
         end_service(&mut lab, Service::Patroni(name("p")));
@@ -174,6 +179,7 @@ fn cause_of_a_handover_depends_on_how_the_key_ended() {
 
         let handovers = Report::from_lab(&lab.model).handovers;
         assert_eq!(handovers.len(), 1);
+        assert!(handovers[0].cause.contains(cause.description()), "{handovers:?}");
         assert!(handovers[0].by_patroni && handovers[0].new.as_deref() == Some("s2"));
     }
     assert_snapshot!(journals());

@@ -65,13 +65,13 @@ fn task_has_no_deadline_and_accepts_any_solution() {
 fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
     let mut lab = Lab::live(TASK, true);
     let before = lab.script().first_visible_journal_entry();
-    let text = lab
+    let position = lab
         .model
         .shared
         .journal
         .entries_since(0)
         .position(|entry| entry.kind == accepted("pause"));
-    assert!(text.is_some_and(|number| number < before), "{text:?} {before}");
+    assert!(position.is_some_and(|number| number < before), "{position:?} {before}");
     lab.frozen("s1");
     assert_eq!(lab.script().first_visible_journal_entry(), 0);
     assert_eq!(

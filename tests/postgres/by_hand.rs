@@ -243,7 +243,7 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed(mut harness: Harness)
     );
 
     harness.assert_entry(EntryKind::DataReplaced(name("p")), Tone::Plain);
-    harness.assert_mentions("pg_rewind");
+    harness.assert_mentions_in(&EntryKind::DataReplaced(name("p")), "pg_rewind");
     assert!(!harness.has_unexpected_exit(), "{}", harness.journal());
     harness.close().await;
 }
@@ -287,7 +287,11 @@ async fn a_subscription_between_two_servers_is_followed(mut harness: Harness) {
     harness.until_true("no subscription", is("none")).await;
     assert_nothing_is_lost(&mut harness).await;
     let tones = harness.tones(&EntryKind::Subscription);
-    assert!(tones.len() >= 4 && tones.contains(&Tone::Bad), "{}", harness.journal());
+    assert!(
+        tones.len() >= 4 && tones.contains(&Tone::Bad) && tones.contains(&Tone::Warn),
+        "{}",
+        harness.journal()
+    );
 
     harness.close().await;
 }

@@ -509,11 +509,20 @@ async fn session_end_reason_comes_from_the_server() {
         .until_true("both to be over", |m| closed(m, "a") && closed(m, "b"))
         .await;
 
-    assert_eq!(harness.count(&EntryKind::SessionEnded), 2, "{}", harness.journal());
+    // A server that is exiting this fast may not send its reason to b.
+    let with_reason = |harness: &Harness| -> Vec<bool> {
+        let entries = harness.model().shared.journal.entries();
+        let ends = entries.filter(|entry| entry.kind == EntryKind::SessionEnded);
+        ends.map(|entry| entry.text.contains("57P0")).collect()
+    };
+    let before = with_reason(&harness);
+    assert!(before.len() == 2 && before.contains(&false), "{}", harness.journal());
+
     harness.until_psql("p", "SELECT 1", "1").await;
     harness.command("sql p:c SELECT 1").await;
     harness.command("kill p").await;
     harness.until_true("the third to be over", |m| closed(m, "c")).await;
-    assert_eq!(harness.count(&EntryKind::SessionEnded), 2, "{}", harness.journal());
+    // The end of c is reported only if it is noticed before that of its server.
+    assert!(!with_reason(&harness)[2..].contains(&true), "{}", harness.journal());
     harness.close().await;
 }

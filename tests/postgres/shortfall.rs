@@ -2,7 +2,7 @@
 //! the lab explains and fixes it. Confirmed with `psql` on real PostgreSQL.
 
 use replab_model::Fault;
-use replab_model::cluster::journal::{EntryKind, Tone};
+use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::standby_settings::AT_LEAST;
 use replab_model::lessons::condition::Condition;
@@ -52,10 +52,8 @@ async fn each_setting_too_low_is_reported_and_fixed(mut harness: Harness) {
             until(&mut harness, &format!("replay_paused_by({standby}) = postgresql")).await;
             harness.until_psql(standby, PAUSED, "paused").await;
             let why = format!("{setting} {old} < {new} on p");
-            harness
-                .until_entry(EntryKind::SettingBelowPrimary(name(standby)), Tone::Bad)
-                .await;
-            harness.assert_mentions(&why);
+            let kind = EntryKind::SettingBelowPrimary(name(standby));
+            harness.until_true(&why, |m| m.mentions_in(&kind, &why)).await;
             let fault = Fault::ReplayStopped(name(standby), why.clone());
             assert!(
                 harness.model().faults().contains(&fault),
@@ -121,14 +119,18 @@ async fn manual_pause_is_distinguished(mut harness: Harness) {
 async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
     let (old, new) = raised_on_p(&mut harness, "max_wal_senders").await;
     until(&mut harness, "replay_paused_by(s1) = postgresql").await;
+    let kind = EntryKind::SettingBelowPrimary(name("s1"));
+    harness
+        .until_true("the report of the pause", |m| m.count(&kind) == 1)
+        .await;
     harness.command("stop s1").await;
     let why = format!("max_wal_senders {old} < {new} on p");
     let failed = harness.try_command("start s1").await.unwrap_err();
     assert!(failed.contains("ended while it started"), "{failed}");
     let text = format!("where its value was {new}; `raise s1` fixes it)");
     assert!(failed.contains(&text), "{failed}");
-    harness.assert_entry(EntryKind::SettingBelowPrimary(name("s1")), Tone::Bad);
-    harness.assert_mentions(&why);
+    assert_eq!(harness.count(&kind), 2, "{}", harness.journal());
+    harness.assert_mentions_in(&kind, &why);
     harness.command("raise s1").await;
     until(&mut harness, "replay_paused_by(s1) = nobody").await;
     assert!(

@@ -340,6 +340,15 @@ impl Harness {
         assert!(self.mentions(value), "no {value}\n{}", self.journal());
     }
 
+    #[track_caller]
+    pub fn assert_mentions_in(&self, kind: &EntryKind, value: &str) {
+        assert!(
+            self.mentions_in(kind, value),
+            "no {value} in {kind:?}\n{}",
+            self.journal()
+        );
+    }
+
     /// Runs the lab during `work`, inspecting the model throughout.
     pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut inspect: impl FnMut(Model)) -> T {
         tokio::pin!(work);

@@ -59,6 +59,12 @@ pub trait HasJournal {
         self.journal_entries().entries().any(|entry| entry.text.contains(value))
     }
 
+    /// The same for the entries of one kind.
+    fn mentions_in(&self, kind: &EntryKind, value: &str) -> bool {
+        let mut entries = self.journal_entries().entries();
+        entries.any(|entry| kind_of(entry) == *kind && entry.text.contains(value))
+    }
+
     /// Whether any node went down although nobody had asked for it.
     fn has_unexpected_exit(&self) -> bool {
         let mut entries = self.journal_entries().entries();

@@ -210,6 +210,7 @@ fn a_session_runs_in_the_background_and_is_kept() {
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), CommandOrigin::User));
     let refused = lab.model.last_kind() == refusal_of("sql p:a SELECT 1");
     assert!(refused && lab.actions.len() == 1, "one statement at a time");
+    insta::assert_snapshot!(lab.model.shared.journal.entries().next_back().unwrap().text);
     lab.answer(SqlResult {
         session_state: SessionState::InTransaction,
         ..SqlResult::default()

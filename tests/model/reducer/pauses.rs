@@ -139,7 +139,6 @@ fn failover_skips_a_standby_that_stopped_replaying() {
     );
 
     assert!(lab.has(failure_of("failover"), Tone::Bad));
-    assert!(lab.has(failure_of("failover"), Tone::Bad));
     assert_snapshot!(journals());
 }
 

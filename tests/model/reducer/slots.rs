@@ -18,7 +18,7 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
     let held = |effects: &[Effect]| matches!(effects, [Effect::Writer(plan)] if plan.held);
     assert!(lab.msg(disk(Some(2 << 30))).is_empty());
     assert!(held(&lab.msg(disk(Some(900 << 20)))), "the writer is held");
-    assert!(lab.has(EntryKind::DiskFloor, Tone::Bad) && lab.has(EntryKind::DiskFloor, Tone::Bad));
+    assert!(lab.has(EntryKind::DiskFloor, Tone::Bad));
     assert!(lab.msg(disk(Some(800 << 20))).is_empty(), "it is held already");
     assert!(held(&lab.command("clients 8")), "whatever the command");
     assert!(held(&lab.command("resume")));

@@ -12,7 +12,6 @@ use crate::support::simulated::{Lab, journals, name, primary_with_rule};
 
 /// A peer is reported to know something only if the information can reach it.
 #[test]
-#[expect(clippy::too_many_lines, reason = "it is a list of cases")]
 fn peer_is_not_reported_to_know_what_cannot_reach_it() {
     for actions in [
         &["kill s1"][..],

@@ -216,7 +216,9 @@ async fn database_that_a_restore_cannot_open_is_named(mut harness: Harness) {
 
     harness.command(&format!("restore r to {time}")).await;
     assert!(harness.psql_in("shop", "r", "SELECT 1", |_| ()).await.is_err());
-    harness.assert_entry(result_of(&format!("restore r to {time}")), Tone::Bad);
+    let restored = result_of(&format!("restore r to {time}"));
+    harness.assert_mentions_in(&restored, "shop");
+    harness.assert_entry(restored, Tone::Bad);
     assert!(!harness.mentions("`promote r`"), "{}", harness.journal());
 
     harness.command("restore r2 to before drop").await;
@@ -249,7 +251,7 @@ async fn missing_history_file_ends_what_is_restorable(mut harness: Harness) {
     let rows = harness.psql("s2", ROWS).await;
     assert_ne!(harness.psql("r", ROWS).await, rows);
     assert_eq!(harness.psql("r3", ROWS).await, rows);
-    harness.assert_entry(result_of("restore r"), Tone::Bad);
+    harness.assert_mentions_in(&result_of("restore r"), "00000002.history");
     harness.close().await;
 }
 
@@ -469,7 +471,7 @@ async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Ha
 async fn deleted_rows_are_not_blamed_on_replication(mut harness: Harness) {
     until_more_writes(&mut harness).await;
     run(&mut harness, &["sql p TRUNCATE replab.writes", "verify"]).await;
-    harness.assert_entry(result_of("verify"), Tone::Warn);
+    harness.assert_mentions_in(&result_of("verify"), "deleted");
 
     harness.command("switchover s1").await;
     until_more_writes(&mut harness).await;
@@ -478,8 +480,8 @@ async fn deleted_rows_are_not_blamed_on_replication(mut harness: Harness) {
     let counted = "SELECT n_tup_del FROM pg_stat_user_tables WHERE relname = 'writes'";
     harness.until_psql("s1", counted, "3").await;
     harness.command("verify").await;
-    harness.assert_mentions("DELETE");
-    harness.assert_mentions("3 rows");
+    harness.assert_mentions_in(&result_of("verify"), "DELETE");
+    harness.assert_mentions_in(&result_of("verify"), "3 rows");
     assert!(!harness.mentions("asynchronous"), "{}", harness.journal());
     harness.close().await;
 }

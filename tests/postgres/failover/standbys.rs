@@ -13,7 +13,7 @@ use replab_runtime::NodePath;
 
 use super::{ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
-use crate::support::journal::failure_of;
+use crate::support::journal::{HasJournal as _, failure_of};
 
 everywhere! { steady();
     promotion_overrides_what_holds_replay_back
@@ -158,6 +158,8 @@ async fn absent_standby_is_repointed(mut harness: Harness) {
         ("p", "s1", "freeze s2", "thaw s2", true),
         ("s1", "p", "stop s2", "start s2", false),
     ] {
+        let [late, returned] =
+            [EntryKind::LateStandby, EntryKind::LateStandbyReturned].map(|kind| harness.count(&kind));
         wait_for_writes(&mut harness, 100).await;
         harness.command(fault).await;
 
@@ -169,10 +171,14 @@ async fn absent_standby_is_repointed(mut harness: Harness) {
         harness.command("failover").await;
         harness.command("resume").await;
         assert_eq!(harness.model().primary, Some(name(new)), "the only one that answers");
-        harness.until_entry(EntryKind::LateStandby, Tone::Warn).await;
+        harness
+            .until_true("its absence", |m| m.count(&EntryKind::LateStandby) > late)
+            .await;
         harness.command(cure).await;
         assert_standby_of(&mut harness, "s2", new).await;
-        harness.until_entry(EntryKind::LateStandbyReturned, Tone::Plain).await;
+        harness
+            .until_true("its return", |m| m.count(&EntryKind::LateStandbyReturned) > returned)
+            .await;
         harness
             .until_true("the model to know", |m| {
                 m.node(&name("s2")).unwrap().upstream == Some(name(new))
@@ -215,7 +221,7 @@ async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
         .await
         .expect_err("its history is no part of its upstream's");
     harness.until_mentioned("requested timeline").await;
-    harness.until_mentioned("`rejoin s2`").await;
+    harness.assert_mentions_in(&failure_of("start s2"), "`rejoin s2`");
     harness.command("rejoin s2").await;
     assert_standby_of(&mut harness, "s2", "s1").await;
     harness.until_psql("s2", ROWS, &new).await;
@@ -274,6 +280,7 @@ async fn no_promotion_without_fencing() {
         )
         .unwrap();
     harness.until_entry(failure_of("failover"), Tone::Bad).await;
+    harness.assert_mentions_in(&failure_of("failover"), "fenced");
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     }

@@ -16,7 +16,7 @@ async fn blocking_session_is_reported() {
 
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;
     harness.until_entry(EntryKind::LockWait(name("p")), Tone::Warn).await;
-    harness.assert_mentions("replab.writes");
+    harness.assert_mentions_in(&EntryKind::LockWait(name("p")), "replab.writes");
     let pid = harness.psql("p", "SELECT pid FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND granted AND relation = 'replab.writes'::regclass");
     let pid = pid.await;
     harness.assert_mentions(&format!("pg_terminate_backend({pid})"));

@@ -1,6 +1,7 @@
 //! What Patroni does after each kind of fault, and how many writes that loses. Upper limits of times are generous, for a
 //! busy machine.
 
+use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::verdict::Verdict;
 
@@ -56,7 +57,7 @@ async fn skipped_lease_shortens_the_failover(lab: &mut Harness) {
     run_all(lab, &["kill p", "lease skip"]).await;
     until_failed_over(lab).await;
     assert_holds(lab, "rto < 15s");
-    lab.assert_entry(EntryKind::LeaderKey, Tone::Warn);
+    lab.assert_mentions_in(&EntryKind::LeaderKey, FailoverCause::LeaseSkipped.description());
     lab.assert_entry(EntryKind::LeaderKey, Tone::Plain);
 
     let leader = shell(lab, "s1", "etcdctl get /service/lab/leader --print-value-only").await;

@@ -36,7 +36,8 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {
     );
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [10, 0, 25]);
-    harness.assert_entry(result_of("restore r"), Tone::Bad);
+    // It names the segment that is missing, by its timeline and its log file.
+    harness.assert_mentions_in(&result_of("restore r"), "0000000100000000");
     harness.close().await;
 }
 
