@@ -119,6 +119,11 @@ fn focused_shell(screen: &str) -> Option<String> {
     Some(screen.split_once("▸Shell on ")?.1.split(' ').next()?.to_owned())
 }
 
+/// While a command still runs, the hint about Ctrl-C pushes the one about F12 off the last line.
+fn shell_has_keys(screen: &str) -> bool {
+    screen.contains("F12 leaves") || screen.contains("Ctrl-C clears the line")
+}
+
 /// What tells a turn from the next one.
 fn turn_on(screen: &str) -> Option<String> {
     let lines = lesson_lines(screen);
@@ -134,9 +139,11 @@ fn turn_on(screen: &str) -> Option<String> {
 impl<S: Screen> Learner<S> {
     fn leave_shell(&mut self) {
         // The pane may have given way, and still have the keys.
-        if self.terminal.text().contains("F12 leaves") {
+        if shell_has_keys(&self.terminal.text()) {
             self.terminal.keys(LEAVE);
-            self.terminal.until_no("F12 leaves");
+            self.terminal.until("the lab to have the keys", |screen| {
+                (!shell_has_keys(screen)).then_some(())
+            });
         }
     }
 
@@ -255,7 +262,7 @@ impl<S: Screen> Learner<S> {
     /// Without leaving the shell.
     fn continue_after_reading(&mut self) {
         self.terminal.until("Space continues", |screen| {
-            let is_in_shell = screen.contains("F12 leaves");
+            let is_in_shell = shell_has_keys(screen);
             screen
                 .contains(if is_in_shell {
                     "Space continues"
@@ -286,7 +293,7 @@ impl<S: Screen> Learner<S> {
             }
             StepKind::Goal { .. } => self.solve(step),
             StepKind::Ask(question) => {
-                if self.terminal.text().contains("F12 leaves") {
+                if shell_has_keys(&self.terminal.text()) {
                     self.terminal.until_text("1-9 answer");
                 }
                 self.terminal.keys(&(question.answer + 1).to_string());
