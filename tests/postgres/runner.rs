@@ -27,7 +27,8 @@ use crate::extended::{self, items};
 use crate::support::{env, skip};
 
 /// Most tests take seconds. On a new machine one may first download packages, build an image or install a toolchain.
-const TIMEOUT: Duration = Duration::from_mins(20);
+/// Beside other tests, the first build of the class's image takes 16 minutes on two cores.
+const TIMEOUT: Duration = Duration::from_mins(30);
 /// Tests mostly wait for their servers, so several share a core.
 const TESTS_PER_CORE: usize = 3;
 /// Each test runs several servers, and a Docker engine has only about 30 networks.
