@@ -43,7 +43,8 @@ echo 'p$ patronictl pause --wait' | type_in >said
 follow patroni-no-failover
 grep -q 'Maintenance mode: on' said || fail 'the list did not show the pause'
 shows patroni-no-failover '*failsafe_mode: true*'
-! ask patroni-no-failover | grep -q pause || fail 'the cluster is still paused'
+ask patroni-no-failover | grep -q 'pause: true' || fail 'the recipe has ended the pause'
+echo 's1$ patronictl resume --wait' | type_in >said
 
 # s1 can become the leader only if its watchdog works.
 follow patroni-switchover

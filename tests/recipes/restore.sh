@@ -20,9 +20,14 @@ dropped=$(sql p 'DROP TABLE orders; SELECT pg_current_xact_id(), clock_timestamp
 TARGET_TIME=${dropped#*|}
 follow find-drop
 shows find-drop "*tx: *${dropped%|*},*rels:"
+# As in the backup of a primary that has a synchronous standby.
+cp backups/b1/postgresql.auto.conf auto.conf
+echo "synchronous_standby_names = 's1'" >>backups/b1/postgresql.auto.conf
 follow point-in-time
+cat auto.conf >backups/b1/postgresql.auto.conf
 ask point-in-time >said
 gives r 'SELECT pg_is_in_recovery()' f
+gives r "SELECT current_setting('synchronous_standby_names') = ''" t
 follow copy-table
 shows copy-table '[1-9]*|[1-9]*'
 has_orders p 'tea rice'

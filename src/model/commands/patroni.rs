@@ -146,7 +146,9 @@ impl PatroniCommand {
             Self::Etcd(action, _) => format!("on etcd's server: {}", action.example("etcd")),
             Self::Watchdog(on) => {
                 let mode = if *on { "required" } else { "off" };
-                format!("on each node: `modprobe softdog`, and in patroni.yml `watchdog: {{mode: {mode}}}`")
+                format!(
+                    "on each node: `modprobe softdog`, `chown postgres /dev/watchdog`, and in patroni.yml `watchdog: {{mode: {mode}}}`"
+                )
             }
             Self::SkipLease => "on a real cluster: wait. Only a lab knows that the leader is dead".to_owned(),
             Self::Set(..) | Self::Pause | Self::Resume => return None,
