@@ -89,7 +89,9 @@ fn parse_origin(prefix: &str, severity: &str) -> Option<LogOrigin> {
 
     let is_error = ["ERROR", "FATAL", "PANIC"].contains(&severity);
     let sqlstate = is_error.then(|| sqlstate.to_owned());
-    (is_error || severity == "LOG").then_some(LogOrigin { process, sqlstate })
+    // An apply worker only warns when it can't start the worker that copies a table.
+    let is_workers_warning = severity == "WARNING" && matches!(process, ServerProcess::LogicalWorker(_));
+    (is_error || is_workers_warning || severity == "LOG").then_some(LogOrigin { process, sqlstate })
 }
 
 fn is_severity(word: &str) -> bool {
