@@ -95,6 +95,12 @@ pub struct DynamicConfig {
     pub is_strict: bool,
     pub has_failsafe_mode: bool,
     pub is_paused: bool,
+    /// `postgresql.use_pg_rewind`. None in older recordings.
+    #[serde(default)]
+    pub uses_pg_rewind: Option<bool>,
+    /// Whether it has `postgresql.pg_hba`, with which Patroni overwrites each node's file.
+    #[serde(default)]
+    pub has_pg_hba: bool,
 }
 
 impl DynamicConfig {

@@ -3,15 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{ArchiveCommand, Command, MemberCommand, NodeCommand, PowerAction, ShellLine};
-use crate::cluster::log::known_errors::{self, KnownError, Shell};
+use crate::cluster::log::known_errors::{self, KnownError, RESTART_SERVER, Remedy, Shell};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::wording;
+use crate::cluster::work::ledger;
 use crate::commands::admit;
 use crate::commands::by_hand::REPLICATION_ROLE;
 use crate::diagnosis::problems::{Cause, Problem, ProblemState};
-use crate::vocabulary::text::joined;
+use crate::vocabulary::text::{count_with_noun, joined};
 use crate::{Lab, LabStage, Model, Node, NodeName};
 
 /// The `cause` of a problem that nothing explains.
@@ -59,6 +60,9 @@ pub struct Diagnosis {
     pub inspect: Vec<ShellLine>,
     /// The lab's own command that fixes it.
     pub lab_command: Option<String>,
+    /// What kind of step `fix` is.
+    #[serde(skip)]
+    pub remedy: Remedy,
 }
 
 impl NodeStatus {
@@ -168,6 +172,9 @@ impl<'a> Model<'a> {
         problem.state.word().clone_into(&mut diagnosis.state);
         diagnosis.summary = problem.summary();
         self.adapt_to_patroni(problem, &mut diagnosis);
+        if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {
+            diagnosis.explanation += &self.warn_of_rebuild(problem.node);
+        }
 
         let would_run = |text: &str| {
             let Ok(command) = text.parse::<Command>() else {
@@ -178,6 +185,19 @@ impl<'a> Model<'a> {
         };
         diagnosis.lab_command.take_if(|text| !would_run(text));
         diagnosis
+    }
+
+    /// Says what a rebuild discards: with a count, if `verify` has read the node since its start.
+    fn warn_of_rebuild(self, node: &Node) -> String {
+        let verification = self.verification.as_ref().filter(|last| last.at >= node.state_since);
+        let discarded = match verification.and_then(|last| last.held.get(&node.name)) {
+            Some(held) => {
+                let writes = count_with_noun(ledger::count(held), "acknowledged write");
+                format!("{writes} that the primary lacks")
+            }
+            None => format!("any rows that only {} has", node.name),
+        };
+        format!(" A rebuild discards {discarded}, so these commands save a copy first.")
     }
 
     fn explain(self, problem: &Problem) -> Diagnosis {
@@ -217,7 +237,10 @@ impl<'a> Model<'a> {
                 }
             }
             Cause::NoConninfo => {
-                let diagnosis = explained("no-conninfo", format!("{name} has no primary_conninfo."));
+                let diagnosis = Diagnosis {
+                    remedy: Remedy::Repoint,
+                    ..explained("no-conninfo", format!("{name} has no primary_conninfo."))
+                };
                 match self.primary.clone() {
                     Some(upstream) if upstream != *name => {
                         let standby = name.clone();
@@ -296,7 +319,7 @@ impl<'a> Model<'a> {
         let value_of = |name: &str| values.get(name).map(String::as_str);
         let in_words = |name: &str| value_of(name).or(Some("the other server"));
         let commands = self.fill_commands(problem, known.commands, &values);
-        let (fix, inspect) = if known.only_inspects {
+        let (fix, inspect) = if known.remedy == Remedy::Inspect {
             (Vec::new(), commands)
         } else {
             (commands, Vec::new())
@@ -310,6 +333,7 @@ impl<'a> Model<'a> {
         Diagnosis {
             fix,
             inspect,
+            remedy: known.remedy,
             lab_command: known.lab_command.and_then(|command| pattern::fill(command, value_of)),
             ..explained(known.name, explanation)
         }
@@ -369,18 +393,48 @@ impl<'a> Model<'a> {
             let value = values.get(name)?;
             is_plain(name, value).then_some(value.as_str())
         };
-        let fill = |(shell, script): &(Shell, &'static str)| {
-            let node = match shell {
-                Shell::Own | Shell::OwnIfRunning => problem.node.name.clone(),
-                Shell::Upstream => self.connected_node(problem)?,
-                Shell::Primary => self.primary.clone()?,
+        let mut lines = Vec::new();
+        for (shell, script) in commands {
+            let Some(nodes) = self.nodes_of_shell(problem, *shell) else {
+                return Vec::new();
             };
-            Some(ShellLine::new(&node, pattern::fill(script, plain_value)?))
-        };
+            for node in nodes {
+                let Some(script) = pattern::fill(script, plain_value) else {
+                    return Vec::new();
+                };
+                lines.push(ShellLine::new(&node, script));
+            }
+        }
+        lines
+    }
 
-        let applies = |(shell, _): &&(Shell, &str)| *shell != Shell::OwnIfRunning || problem.node.is_running();
-        let lines: Option<Vec<ShellLine>> = commands.iter().filter(applies).map(fill).collect();
-        lines.unwrap_or_default()
+    /// The nodes on which a command of the table is typed; None if one that it needs is unknown.
+    fn nodes_of_shell(self, problem: &Problem, shell: Shell) -> Option<Vec<NodeName>> {
+        let own = &problem.node.name;
+        Some(match shell {
+            Shell::OwnIfRunning if !problem.node.is_running() => Vec::new(),
+            Shell::Own | Shell::OwnIfRunning => vec![own.clone()],
+            Shell::Upstream => vec![self.connected_node(problem)?],
+            Shell::Primary => vec![self.primary.clone()?],
+            Shell::OwnStandbys => self.running_standbys_below(own),
+            Shell::UpstreamsStandbys => self.running_standbys_below(&self.connected_node(problem)?),
+        })
+    }
+
+    /// The running standbys that get a node's WAL, directly or in a cascade, the most distant first.
+    fn running_standbys_below(self, top: &NodeName) -> Vec<NodeName> {
+        let mut found = vec![top.clone()];
+        let mut next = 0;
+        while let Some(upstream) = found.get(next).cloned() {
+            for standby in self.standbys_of(&upstream) {
+                // Standbys can be set to follow each other in a circle.
+                if standby.is_running() && !found.contains(&standby.name) {
+                    found.push(standby.name.clone());
+                }
+            }
+            next += 1;
+        }
+        found.into_iter().skip(1).rev().collect()
     }
 
     /// Explains a server that has ended without an error. A former primary must not simply be started.
@@ -420,6 +474,7 @@ impl<'a> Model<'a> {
         Diagnosis {
             fix: self.fill_commands(problem, &commands, &self.values_of(problem)),
             lab_command: Some(Command::from(rejoin(name)).to_string()),
+            remedy: Remedy::Rebuild,
             ..explained("own-history", text)
         }
     }
@@ -432,17 +487,20 @@ impl<'a> Model<'a> {
                 let text = "PostgreSQL has paused replay, because a setting is lower than on the primary.";
                 Diagnosis {
                     evidence: vec![low.to_string()],
-                    fix: vec![ShellLine::new(name, raise), ShellLine::new(name, "pg_ctl restart")],
+                    fix: vec![ShellLine::new(name, raise), ShellLine::new(name, RESTART_SERVER)],
                     lab_command: Some(Command::from(NodeCommand::Raise(name.clone())).to_string()),
+                    remedy: Remedy::ChangeSetting,
                     ..explained("setting-below-primary", text)
                 }
             }
             (_, Some(target)) => {
                 let remove = format!("psql -c \"ALTER SYSTEM SET {} = ''\"", target.setting);
-                let text = "Replay is paused, and there is a recovery target: resuming may end recovery there.";
+                let text = "Replay is paused, and there is a recovery target: resuming may end recovery there. If it protects \
+                            rows from a later change, copy them first: without the target, that change is replayed.";
                 Diagnosis {
                     evidence: vec![target.to_string()],
-                    fix: vec![ShellLine::new(name, remove), ShellLine::new(name, "pg_ctl restart")],
+                    fix: vec![ShellLine::new(name, remove), ShellLine::new(name, RESTART_SERVER)],
+                    remedy: Remedy::ChangeSetting,
                     ..explained("recovery-target", text)
                 }
             }

@@ -2,7 +2,7 @@
 
 use crate::cluster::command::patroni::repair_command;
 use crate::cluster::command::{Command, PatroniCommand, ShellLine};
-use crate::cluster::patroni::{ExitReason, Member, Patroni, SCOPE, Service};
+use crate::cluster::patroni::{ExitReason, Member, Patroni, SCOPE, Service, SynchronousMode};
 use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::problems::{Cause, Problem, ProblemState};
 use crate::{Model, Node, NodeName};
@@ -159,20 +159,47 @@ impl<'a> Model<'a> {
             return explained("unknown", format!("{name} doesn't take the leader key."));
         };
 
-        let text =
-            format!("{name} {why}. Bring the old leader back if you can: a manual failover loses what only that has.");
-        let can_be_forced = cause != "patroni-nofailover";
-        let (fix, inspect) = if can_be_forced {
-            let failover = format!("patronictl failover --candidate {name} --force");
-            (vec![ShellLine::new(name, failover)], Vec::new())
-        } else {
-            (Vec::new(), vec![ShellLine::new(name, "patronictl list")])
-        };
-        Diagnosis {
-            fix,
-            inspect,
-            ..explained(cause, text)
+        let mut text = format!("{name} {why}.");
+        let stopped = self.stopped_node_to_bring_back(patroni);
+        if let Some((node, _)) = &stopped {
+            text +=
+                &format!(" Bring {node} back if you can: it may have acknowledged writes that no running node has.");
         }
+        if let Some(best) = self.best_candidate(patroni) {
+            text += &format!(
+                " A manual failover loses the writes that its candidate lacks. If you accept that, choose the standby \
+                 with the most WAL: `patronictl failover --candidate {best} --force`."
+            );
+        }
+
+        Diagnosis {
+            lab_command: stopped.map(|(_, command)| command.to_string()),
+            ..inspecting(name, "patronictl list", explained(cause, text))
+        }
+    }
+
+    /// A synchronous standby or else the old leader, whose Patroni doesn't run, and the command that brings it back.
+    fn stopped_node_to_bring_back(self, patroni: &Patroni) -> Option<(NodeName, Command)> {
+        let keys = &patroni.keys;
+        let synchronous = keys
+            .sync_standbys
+            .iter()
+            .filter(|_| keys.config.synchronous_mode == SynchronousMode::On);
+        synchronous.chain(&self.primary).find_map(|name| {
+            let command = repair_command(patroni, &Service::Patroni(name.clone()))?;
+            Some((name.clone(), command))
+        })
+    }
+
+    /// The standby with the most WAL, of those that answer and may be promoted.
+    fn best_candidate(self, patroni: &Patroni) -> Option<&'a NodeName> {
+        let may_be_promoted = |node: &&Node| {
+            let status = patroni.member(&node.name).and_then(|member| member.status.as_ref());
+            node.is_standby() && node.is_responding() && status.is_some_and(|status| !status.has_nofailover_tag)
+        };
+        let candidates = self.group.nodes.iter().filter(may_be_promoted);
+        let best = candidates.max_by_key(|node| node.sample.as_ref().map(|sample| (sample.timeline, sample.wal)))?;
+        Some(&best.name)
     }
 }
 

@@ -1,11 +1,14 @@
 //! Adapts a diagnosis to Patroni: what that has logged, what it will do, and the next steps that don't fight it.
 
 use crate::cluster::command::{PatroniCommand, ShellLine};
-use crate::cluster::patroni::SCOPE;
+use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, START_SERVER};
+use crate::cluster::patroni::{DynamicConfig, SCOPE};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::problems::{Problem, ProblemState};
-use crate::{Model, Node, NodeName};
+use crate::{Model, Node};
+
+const SHOW_CONFIG: &str = "patronictl show-config";
 
 impl Model<'_> {
     /// Adds Patroni's last messages to a diagnosis, and replaces the commands that would fight Patroni.
@@ -18,9 +21,10 @@ impl Model<'_> {
             diagnosis.evidence.extend(quotes);
         }
 
-        replace_fixes(name, diagnosis);
-        if member.status.is_none() {
-            diagnosis.fix.retain(|line| !line.script.starts_with("patronictl"));
+        replace_fixes(problem, &patroni.keys.config, diagnosis);
+        let needs_patroni = |line: &ShellLine| line.script.starts_with("patronictl");
+        if member.status.is_none() && diagnosis.fix.iter().any(needs_patroni) {
+            diagnosis.fix.clear();
         }
 
         if let Some(lease) = patroni.expiring_lease()
@@ -44,6 +48,7 @@ impl Model<'_> {
         }
         if patroni.keys.config.is_paused {
             diagnosis.explanation += " The cluster is paused, so Patroni doesn't repair that.";
+            diagnosis.remedy = Remedy::Other;
             *diagnosis = std::mem::take(diagnosis).fixed_by(self, PatroniCommand::Resume);
         } else if problem.state == ProblemState::Down {
             diagnosis.explanation += " Patroni runs there, and starts it again.";
@@ -59,24 +64,48 @@ impl Model<'_> {
 }
 
 /// Replaces the commands that would fight Patroni.
-fn replace_fixes(name: &NodeName, diagnosis: &mut Diagnosis) {
-    let has_fix_with = |part: &str| diagnosis.fix.iter().any(|line| line.script.contains(part));
-    if has_fix_with("pg_basebackup") || has_fix_with("pg_rewind") {
-        diagnosis.explanation += " Patroni rewinds it if it can. If it stays as it is, reinitialize it.";
-        let reinit = format!("patronictl reinit {SCOPE} {name} --force --wait");
-        diagnosis.fix = vec![ShellLine::new(name, reinit)];
-    } else if has_fix_with("primary_conninfo") || has_fix_with("primary_slot_name") {
-        diagnosis.fix.clear();
-    } else if has_fix_with("postgresql.auto.conf") || has_fix_with("ALTER SYSTEM SET") {
-        diagnosis.explanation += " Change a setting where it is set. `patronictl edit-config -p NAME=` removes one \
-                                  from Patroni's configuration.";
-        diagnosis.fix.clear();
-        let places = ["patronictl show-config", "cat $PGDATA/postgresql.auto.conf"];
-        diagnosis.inspect = places.map(|script| ShellLine::new(name, script)).into();
+fn replace_fixes(problem: &Problem, config: &DynamicConfig, diagnosis: &mut Diagnosis) {
+    let name = &problem.node.name;
+    match diagnosis.remedy {
+        Remedy::Rebuild => replace_rebuild(problem, config, diagnosis),
+        Remedy::Repoint => diagnosis.fix.clear(),
+        Remedy::ChangeSetting => {
+            diagnosis.explanation += " Change a setting where it is set. `patronictl edit-config -p NAME=` removes one \
+                                      from Patroni's configuration.";
+            diagnosis.fix.clear();
+            let places = [SHOW_CONFIG, "cat $PGDATA/postgresql.auto.conf"];
+            diagnosis.inspect = places.map(|script| ShellLine::new(name, script)).into();
+        }
+        Remedy::ChangeHba if config.has_pg_hba => {
+            diagnosis.explanation += " Patroni overwrites that file with `postgresql.pg_hba` from its configuration, so \
+                                      change the lines there, with `patronictl edit-config`.";
+            diagnosis.fix.clear();
+            diagnosis.inspect = vec![ShellLine::new(name, SHOW_CONFIG)];
+        }
+        Remedy::ChangeHba | Remedy::Inspect | Remedy::Other => {}
     }
 
-    diagnosis.fix.retain(|line| line.script != "pg_ctl start");
-    for line in diagnosis.fix.iter_mut().filter(|line| line.script == "pg_ctl restart") {
+    diagnosis.fix.retain(|line| line.script != START_SERVER);
+    for line in diagnosis.fix.iter_mut().filter(|line| line.script == RESTART_SERVER) {
         line.script = format!("patronictl restart {SCOPE} {} --force", line.node);
     }
+}
+
+/// `reinit` deletes the data directory, so its rows are saved first.
+fn replace_rebuild(problem: &Problem, config: &DynamicConfig, diagnosis: &mut Diagnosis) {
+    let name = &problem.node.name;
+    if matches!(problem.state, ProblemState::Diverged | ProblemState::SecondPrimary) {
+        diagnosis.explanation += match config.uses_pg_rewind {
+            Some(false) => " Patroni doesn't rewind it, because use_pg_rewind is off.",
+            Some(true) | None => " With use_pg_rewind, Patroni tries to rewind it by itself, and keeps no copy.",
+        };
+    }
+
+    let save = if problem.node.is_responding() {
+        "pg_dumpall -f $(mktemp ~/old.XXXXXX)"
+    } else {
+        "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX)"
+    };
+    let reinit = format!("patronictl reinit {SCOPE} {name} --force --wait");
+    diagnosis.fix = vec![ShellLine::new(name, save), ShellLine::new(name, reinit)];
 }

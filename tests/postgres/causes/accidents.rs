@@ -41,6 +41,7 @@ everywhere! { WriterPlan::default();
     restore_that_pauses_at_a_raised_setting_is_not_healthy
     cause_is_found_whatever_the_format_of_the_log
     full_archive_is_no_full_data_disk
+    fix_for_a_restore_that_shuts_down_keeps_the_dropped_table
 }
 
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
@@ -648,5 +649,32 @@ async fn full_archive_is_no_full_data_disk(mut harness: Harness) {
         "{}",
         harness.journal()
     );
+    harness.close().await;
+}
+
+async fn fix_for_a_restore_that_shuts_down_keeps_the_dropped_table(mut harness: Harness) {
+    take_backup(&mut harness).await;
+    let settings = [
+        "archive_mode = off",
+        "recovery_target_name = 'here'",
+        "recovery_target_action = shutdown",
+    ];
+    let commands = [
+        "sql p CREATE TABLE public.saved AS SELECT 7 AS n",
+        "restore-point here",
+        "sql p DROP TABLE public.saved",
+        "archive switch",
+        "add r empty",
+        &format!("shell r {} && pg_ctl start; true", fill_from_backup(&settings)),
+    ];
+    run(&mut harness, &commands).await;
+
+    for line in until_cause(&mut harness, "r", "shutdown-at-target").await.fix {
+        harness.command(&format!("shell {} {}", line.node, line.script)).await;
+    }
+    harness
+        .until_psql("r", "SELECT pg_get_wal_replay_pause_state()", "paused")
+        .await;
+    assert_eq!(harness.psql("r", "SELECT n FROM public.saved").await, "7");
     harness.close().await;
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::Lab;
-use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::command::ShellLine;
+use replab_model::cluster::log::known_errors::{KNOWN_ERRORS, Remedy};
 use replab_model::cluster::messages::WriterPlan;
+use replab_model::diagnosis::explanation::Diagnosis;
+use replab_model::{Lab, Node};
 
 use super::{problems, screen, until_cause, until_healthy};
 use crate::support::harness::{Harness, name};
 use crate::support::journal::HasJournal as _;
 
+const ROWS: &str = "SELECT count(*) FROM replab.writes";
 /// Makes s1 connect again.
 const RECONNECT: &str = "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 's1'";
 /// Several segments of WAL.
@@ -164,36 +167,85 @@ async fn check(mut harness: Harness, cause: &str, node: &'static str, steps: Vec
 
     let diagnosis = until_cause(&mut harness, node, cause).await;
     assert_ne!(diagnosis.fix.is_empty(), diagnosis.inspect.is_empty());
-    for line in diagnosis.fix.iter().chain(&diagnosis.inspect) {
-        harness.command(&format!("shell {} {}", line.node, line.script)).await;
-    }
-
     if diagnosis.fix.is_empty() {
+        type_in(&mut harness, &diagnosis.inspect).await;
         assert!(!problems(&harness.session.lab, node).is_empty());
     } else {
-        assert_works(&mut harness, node).await;
-        until_healthy(&mut harness, node).await;
+        check_fix(&mut harness, node, &diagnosis).await;
     }
     println!("{}", harness.journal());
     harness.close().await;
 }
 
-/// Checks with plain SQL that a node does its job.
-async fn assert_works(harness: &mut Harness, node: &str) {
+async fn type_in(harness: &mut Harness, lines: &[ShellLine]) {
+    for line in lines {
+        harness.command(&format!("shell {} {}", line.node, line.script)).await;
+    }
+}
+
+/// Types a fix. The node must then work, also after a restart. No other node may get worse, and none may lose rows,
+/// unless the diagnosis has announced a rebuild.
+async fn check_fix(harness: &mut Harness, node: &str, diagnosis: &Diagnosis) {
+    let nodes = harness.session.lab.status().nodes;
+    let mut row_counts = Vec::new();
+    for status in &nodes {
+        let is_rebuilt = status.name.as_str() == node && diagnosis.remedy == Remedy::Rebuild;
+        let is_readable = harness.model().node(&status.name).is_some_and(Node::is_responding);
+        if is_readable
+            && !is_rebuilt
+            && let Ok(rows) = harness.try_psql(status.name.as_str(), ROWS).await
+        {
+            row_counts.push((status.name.as_str(), rows));
+        }
+    }
+
+    type_in(harness, &diagnosis.fix).await;
+    assert_works(harness, node, 98).await;
+    harness.command(&format!("shell {node} pg_ctl restart")).await;
+    assert_works(harness, node, 99).await;
+    until_healthy(harness, node).await;
+
+    for status in nodes.iter().filter(|status| status.healthy) {
+        if let Some(upstream) = &status.upstream {
+            assert_replays(harness, status.name.as_str(), upstream.as_str()).await;
+        }
+        until_healthy(harness, status.name.as_str()).await;
+    }
+    for (node, rows) in row_counts {
+        harness
+            .until_psql(node, &format!("SELECT ({ROWS}) >= {rows}"), "t")
+            .await;
+    }
+}
+
+/// Checks with plain SQL that a standby replays all that its upstream has now.
+async fn assert_replays(harness: &mut Harness, standby: &str, upstream: &str) {
+    let position =
+        "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+    let position = harness.psql(upstream, position).await;
+    let has_replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{position}'");
+    harness.until_psql(standby, &has_replayed, "t").await;
+}
+
+/// Checks with plain SQL that a node does its job. A subscriber must get a new row with the id `marker`.
+async fn assert_works(harness: &mut Harness, node: &str, marker: u32) {
     match node {
         "p" => {
             let waiting = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'";
             harness.until_psql("p", waiting, "0").await;
-            let rows = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
+            let rows = harness.psql("p", ROWS).await;
             let has_more = format!("SELECT count(*) > {rows} FROM replab.writes");
             harness.until_psql("p", &has_more, "t").await;
         }
-        "r" => drop(harness.until_psql("r", "SELECT pg_is_in_recovery()", "f").await),
+        "r" => {
+            let is_restored = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE true END";
+            harness.until_psql("r", is_restored, "t").await;
+        }
         "x" => {
-            let insert = "shell p psql shop -c 'INSERT INTO notes (id, note) VALUES (99, current_user)'";
-            harness.command(insert).await;
-            let wait = "shell x until psql -Atc 'SELECT id FROM notes' | grep 99; do sleep 0.1; done";
-            harness.command(wait).await;
+            let insert = format!("shell p psql shop -c 'INSERT INTO notes (id, note) VALUES ({marker}, current_user)'");
+            harness.command(&insert).await;
+            let wait = format!("shell x until psql -Atc 'SELECT id FROM notes' | grep {marker}; do sleep 0.1; done");
+            harness.command(&wait).await;
         }
         standby => {
             let streams = "SELECT status FROM pg_stat_wal_receiver WHERE flushed_lsn <= pg_last_wal_replay_lsn()";
@@ -348,6 +400,12 @@ cases! {
     no_free_worker_process: "no-free-worker" on "x", steps([
         subscribe("ALTER SYSTEM SET max_worker_processes = 2", "CREATE TABLE tags AS SELECT 1 AS id"),
         run(&["shell x pg_ctl restart && psql -c 'CREATE TABLE tags (id int)' -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"]),
+    ]);
+    no_free_worker_on_a_primary_with_standbys: "no-free-worker" on "p", steps([
+        run(&["add x fresh", "shell x psql -c 'CREATE TABLE public.tags AS SELECT 1 AS id' -c 'CREATE PUBLICATION pub FOR TABLE public.tags'"]),
+        append("p", "max_logical_replication_workers = 1", "pg_ctl restart"),
+        run(&["shell p psql -c 'CREATE TABLE public.tags (id int)' \
+               -c \"CREATE SUBSCRIPTION sub CONNECTION 'host=$X_HOST port=$X_PORT dbname=postgres user=replab' PUBLICATION pub\""]),
     ]);
     logical_slot_missing: "logical-slot-missing" on "x", steps([
         subscribe("ALTER SUBSCRIPTION sub DISABLE", "SELECT"),

@@ -199,7 +199,9 @@ async fn asynchronous_failover_loses_writes(lab: &mut Harness) {
 }
 
 async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
-    lab.command("cut p | s1 s2").await;
+    lab.command("cut p s2").await;
+    until_writes(lab, 40).await;
+    lab.command("cut p s1").await;
     let fill = "CREATE TABLE filler AS SELECT md5(n::text) FROM generate_series(1, 40000) AS n";
     lab.psql("p", fill).await;
     // Meanwhile the leader publishes its position.
@@ -211,7 +213,18 @@ async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
     assert!(diagnosis.evidence.iter().any(quotes_patroni), "{diagnosis:?}");
     assert_holds_for(lab, "leader = none", 5).await;
 
-    shell(lab, "s1", &diagnosis.fix[0].script).await;
+    // Both nodes get the same advice: first the way that loses nothing, and then the better standby.
+    let failover = "patronictl failover --candidate s1 --force";
+    for node in ["s1", "s2"] {
+        let diagnosis = until_cause(lab, node, "patroni-lag").await;
+        assert_eq!(diagnosis.lab_command.as_deref(), Some("patroni start p"));
+        assert!(
+            diagnosis.fix.is_empty() && diagnosis.explanation.contains(failover),
+            "{diagnosis:?}"
+        );
+    }
+
+    shell(lab, "s1", failover).await;
     until(lab, "clients_at = s1").await;
     assert!(count_lost_soundly(lab).await >= 90);
 }

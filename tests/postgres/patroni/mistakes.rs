@@ -1,10 +1,14 @@
 //! Mistakes in the shell under Patroni: the lab says why a node is broken, and what it shows repairs that.
 
+use replab_model::Model;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::diagnosis::explanation::Diagnosis;
 
-use super::{assert_holds, assert_holds_for, count_lost_soundly, run_all, shell, until, until_cause, until_writes};
-use crate::support::harness::Harness;
+use super::{
+    assert_holds, assert_holds_for, count_lost_soundly, run_all, set_tag, shell, until, until_cause, until_failed_over,
+    until_writes,
+};
+use crate::support::harness::{Harness, name};
 
 on_both_versions! {
     standby_that_is_promoted_during_a_pause_is_the_second_primary: 1,
@@ -17,6 +21,9 @@ on_both_versions! {
     wrong_address_of_etcd_is_no_healthy_node: 1,
     silent_api_is_no_healthy_node: 1,
     other_scope_is_named: 1,
+    missing_hba_line_leads_to_patronis_configuration: 1,
+    fix_for_a_diverged_leader_saves_its_stranded_writes: 1,
+    stopped_synchronous_standby_is_offered_first: 1,
 }
 
 /// Waits for a problem of this node whose explanation has these words.
@@ -199,5 +206,74 @@ async fn other_scope_is_named(lab: &mut Harness) {
     edit_file(lab, "").await;
     run_all(lab, &["stop s2", "start s2"]).await;
     until_all_healthy(lab).await;
+    assert_eq!(count_lost_soundly(lab).await, 0);
+}
+
+async fn missing_hba_line_leads_to_patronis_configuration(lab: &mut Harness) {
+    let lines = "local all all scram-sha-256, host all all all scram-sha-256";
+    let set_lines = |lines: &str| format!("patronictl edit-config -q --force -s 'postgresql.pg_hba=[{lines}]'");
+    shell(lab, "p", &set_lines(lines)).await;
+    let is_loaded = "SELECT count(*) = 0 FROM pg_hba_file_rules WHERE 'replication' = ANY (database)";
+    lab.until_psql("p", is_loaded, "t").await;
+    lab.command("restart p").await;
+
+    let diagnosis = until_cause(lab, "s2", "hba-no-entry").await;
+    assert!(diagnosis.fix.is_empty(), "{diagnosis:?}");
+    assert!(shell(lab, "s2", &diagnosis.inspect[0].script).await.contains("pg_hba"));
+
+    shell(
+        lab,
+        "p",
+        &set_lines(&format!("{lines}, host replication all all scram-sha-256")),
+    )
+    .await;
+    until(lab, "streaming = 2").await;
+}
+
+async fn fix_for_a_diverged_leader_saves_its_stranded_writes(lab: &mut Harness) {
+    shell(
+        lab,
+        "p",
+        "patronictl edit-config -q --force -s postgresql.use_pg_rewind=false",
+    )
+    .await;
+    lab.command("refuse p | s1 s2").await;
+    until_writes(lab, 40).await;
+    lab.psql("p", "CREATE TABLE public.stranded AS SELECT 'only on p' AS note")
+        .await;
+    run_all(lab, &["kill p", "lease skip"]).await;
+    until_failed_over(lab).await;
+    run_all(lab, &["heal p s1", "heal p s2", "start p"]).await;
+    until(lab, "role(p) = standby").await;
+
+    lab.command("verify").await;
+    let stranded = lab.model().verification.as_ref().unwrap().stranded;
+    assert!(stranded >= 30, "{stranded}");
+    let diagnosis = until_explained(lab, "p", "use_pg_rewind").await;
+    assert!(
+        diagnosis.explanation.contains(&format!(" {stranded} ")),
+        "{diagnosis:?}"
+    );
+
+    type_fix(lab, &diagnosis).await;
+    until(lab, "streaming = 2").await;
+    shell(lab, "p", "grep -r 'only on p' ~/old.*").await;
+}
+
+async fn stopped_synchronous_standby_is_offered_first(lab: &mut Harness) {
+    set_tag(lab, "s2", "nosync").await;
+    lab.command("sync first 1 (s1, s2)").await;
+    let is_recorded = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    lab.until_true("s1 to be the synchronous standby in etcd", is_recorded)
+        .await;
+    lab.command("refuse p s2").await;
+    until_writes(lab, 40).await;
+    run_all(lab, &["patroni kill p", "kill s1", "kill p", "lease skip", "heal p s2"]).await;
+
+    let diagnosis = until_cause(lab, "s2", "patroni-not-synchronous").await;
+    assert_eq!(diagnosis.lab_command.as_deref(), Some("patroni start s1"));
+    assert!(diagnosis.fix.is_empty(), "{diagnosis:?}");
+    lab.command("patroni start s1").await;
+    until(lab, "clients_at = s1").await;
     assert_eq!(count_lost_soundly(lab).await, 0);
 }

@@ -93,12 +93,9 @@ impl SyncState {
 /// Reads the settings as Patroni does: a number or a boolean may also be written as a text, and one that is left out has
 /// its default.
 pub fn dynamic_config(config: &Map<String, Value>) -> DynamicConfig {
-    let word = |name: &str| match config.get(name) {
-        Some(Value::String(text)) => text.to_ascii_lowercase(),
-        Some(other) => other.to_string(),
-        None => String::new(),
-    };
-    let is_on = |name: &str| ["on", "true", "yes", "1"].contains(&word(name).as_str());
+    let word = |name: &str| as_word(config.get(name));
+    let is_on = |name: &str| is_true(config.get(name));
+    let of_postgresql = |name: &str| config.get("postgresql")?.get(name);
     let synchronous_mode = if word("synchronous_mode") == "quorum" {
         SynchronousMode::Quorum
     } else if is_on("synchronous_mode") {
@@ -114,7 +111,23 @@ pub fn dynamic_config(config: &Map<String, Value>) -> DynamicConfig {
         is_strict: is_on("synchronous_mode_strict"),
         has_failsafe_mode: is_on("failsafe_mode"),
         is_paused: is_on("pause"),
+        uses_pg_rewind: Some(is_true(of_postgresql("use_pg_rewind"))),
+        has_pg_hba: of_postgresql("pg_hba")
+            .and_then(Value::as_array)
+            .is_some_and(|lines| !lines.is_empty()),
     }
+}
+
+fn as_word(value: Option<&Value>) -> String {
+    match value {
+        Some(Value::String(text)) => text.to_ascii_lowercase(),
+        Some(other) => other.to_string(),
+        None => String::new(),
+    }
+}
+
+fn is_true(value: Option<&Value>) -> bool {
+    ["on", "true", "yes", "1"].contains(&as_word(value).as_str())
 }
 
 #[cfg(test)]
@@ -134,6 +147,8 @@ mod tests {
             is_strict: false,
             has_failsafe_mode: true,
             is_paused: true,
+            uses_pg_rewind: Some(false),
+            has_pg_hba: false,
         };
         assert_eq!(config, expected);
         assert_eq!(dynamic_config(&Map::new()).synchronous_mode, SynchronousMode::Off);

@@ -7,7 +7,7 @@ use crate::cluster::log::pattern::{self, Values};
 mod table;
 
 pub use table::KNOWN_ERRORS;
-pub(crate) use table::{COMMENT_OUT_TARGET, REBUILD};
+pub(crate) use table::{COMMENT_OUT_TARGET, REBUILD, RESTART_SERVER, START_SERVER};
 
 /// The node in whose shell a command is typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,26 @@ pub enum Shell {
     Upstream,
     /// The primary of its cluster.
     Primary,
+    /// Each standby of the node that has logged the error, the most distant first.
+    OwnStandbys,
+    /// Each standby of its upstream, the most distant first.
+    UpstreamsStandbys,
+}
+
+/// What kind of step the commands of a diagnosis are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Remedy {
+    /// They only show what is wrong, because the evidence doesn't select one fix.
+    Inspect,
+    /// They replace the node's data with a new base backup.
+    Rebuild,
+    /// They change how a standby connects to its upstream.
+    Repoint,
+    ChangeSetting,
+    /// They change `pg_hba.conf`.
+    ChangeHba,
+    #[default]
+    Other,
 }
 
 /// A row of the table. Its texts may have holes: those of the pattern that matched, and these.
@@ -41,8 +61,7 @@ pub struct KnownError {
     /// Whether it may end without anybody's help, so that waiting is of use.
     pub may_pass: bool,
     pub explanation: &'static str,
-    /// Whether `commands` only show what is wrong, because the fix depends on what they show.
-    pub only_inspects: bool,
+    pub remedy: Remedy,
     pub commands: &'static [(Shell, &'static str)],
     /// The lab's own command that fixes it.
     pub lab_command: Option<&'static str>,
@@ -53,7 +72,7 @@ pub struct KnownError {
 impl KnownError {
     /// Whether its fix replaces the node's data.
     pub fn needs_rebuild(&self) -> bool {
-        self.commands == REBUILD
+        self.remedy == Remedy::Rebuild
     }
 
     fn values_in(&self, sqlstate: Option<&str>, text: &str) -> Option<Values> {

@@ -3,8 +3,8 @@
 //! A WAL receiver passes on its upstream's errors as text, under a SQLSTATE of its own, and most errors of a start are
 //! XX000. So most rows need a pattern. Newer versions put names of settings in quotes, which the patterns leave out.
 
-use super::KnownError;
-use super::Shell::{self, Own, OwnIfRunning, Primary, Upstream};
+use super::Shell::{self, Own, OwnIfRunning, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
+use super::{KnownError, Remedy};
 use crate::cluster::log::logged_errors::Activity;
 
 const STREAMING: KnownError = KnownError {
@@ -15,7 +15,7 @@ const STREAMING: KnownError = KnownError {
     notices: &[],
     may_pass: false,
     explanation: "",
-    only_inspects: false,
+    remedy: Remedy::Other,
     commands: &[],
     lab_command: None,
     in_a_restore: None,
@@ -37,7 +37,9 @@ const APPLY: KnownError = KnownError {
     ..STREAMING
 };
 
-const START: (Shell, &str) = (Own, "pg_ctl start");
+pub const START_SERVER: &str = "pg_ctl start";
+pub const RESTART_SERVER: &str = "pg_ctl restart";
+const START: (Shell, &str) = (Own, START_SERVER);
 
 /// The lab's replication role has its password in `~/.pgpass`.
 const REPOINT: &[(Shell, &str)] = &[(
@@ -62,7 +64,8 @@ const REJOIN: Option<&str> = Some("rejoin {node}");
 
 pub const COMMENT_OUT_TARGET: &str =
     "sed -E -i.bak '/^recovery_target(_time|_name|_lsn|_xid)?[ =]/s/^/#/' $PGDATA/postgresql*.conf";
-const REMOVE_TARGET: &[(Shell, &str)] = &[(Own, COMMENT_OUT_TARGET), START];
+/// Removing a target is no fix: recovery would then replay whatever the target was meant to avoid.
+const SHOW_TARGETS: &[(Shell, &str)] = &[(Own, "grep -Hn ^recovery_target $PGDATA/postgresql*.conf")];
 
 const COMMENT_OUT_LINE: &[(Shell, &str)] = &[(Own, "sed -i.bak '{line}s/^/#/' {file}"), START];
 
@@ -79,6 +82,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "hba-no-entry",
         patterns: &[r#"no pg_hba.conf entry for replication connection from host "{host}", user "{user}""#],
         explanation: "No line in the pg_hba.conf of {upstream} admits {user} for replication. The database `all` doesn't include replication.",
+        remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
             (Upstream, "pg_ctl reload"),
@@ -89,6 +93,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "hba-reject",
         patterns: &["pg_hba.conf rejects replication connection"],
         explanation: "A `reject` line in the pg_hba.conf of {upstream} matches first. Later lines don't count.",
+        remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
             (Upstream, "pg_ctl reload"),
@@ -111,6 +116,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"password authentication failed for user "{user}""#],
         explanation: "{upstream} has another password for {user}, or no such role. {node} takes its password from primary_conninfo, else from \
             its password file. If the role's password was changed, put the new one there.",
+        remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
         ..STREAMING
@@ -119,6 +125,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "no-password",
         patterns: &["no password supplied"],
         explanation: "{upstream} asks for a password, and {node} has none for this user. A password file is ignored unless its mode is 0600.",
+        remedy: Remedy::Repoint,
         commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
         lab_command: FOLLOW,
         ..STREAMING
@@ -140,9 +147,15 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-free-wal-sender",
         patterns: &["number of requested standby connections exceeds"],
-        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one, and raising \
-            max_wal_senders needs a restart.",
-        commands: &[(Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = 40""#), (Upstream, "pg_ctl restart")],
+        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one. Raising max_wal_senders needs a \
+            restart, and the standbys come first: one that has a lower value than its upstream stops replaying.",
+        remedy: Remedy::ChangeSetting,
+        commands: &[
+            (UpstreamsStandbys, "echo 'max_wal_senders = 40' >> $PGDATA/postgresql.auto.conf"),
+            (UpstreamsStandbys, RESTART_SERVER),
+            (Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = 40""#),
+            (Upstream, RESTART_SERVER),
+        ],
         ..STREAMING
     },
     KnownError {
@@ -150,6 +163,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["failed: Connection refused"],
         may_pass: true,
         explanation: "No server listens at the host and port in the primary_conninfo of {node}.",
+        remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
         ..STREAMING
@@ -158,6 +172,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "unknown-host",
         patterns: &["could not translate host name"],
         explanation: "The host name in the primary_conninfo of {node} is unknown there.",
+        remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
         ..STREAMING
@@ -166,6 +181,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "conninfo-syntax",
         patterns: &["in connection info string", "invalid connection option"],
         explanation: "The primary_conninfo of {node} is no connection string. It has the form host=… port=… user=….",
+        remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
         ..STREAMING
@@ -174,6 +190,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "ssl-required",
         patterns: &["server does not support SSL"],
         explanation: "The primary_conninfo of {node} requires TLS by its sslmode, and {upstream} has ssl = off.",
+        remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
         ..STREAMING
@@ -194,6 +211,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         may_pass: true,
         explanation: "Another connection uses the slot {slot}. If that is another standby, {node} needs a slot of its own, or none. An earlier \
             connection of {node} ends after wal_sender_timeout.",
+        remedy: Remedy::Repoint,
         commands: &[(Own, r#"psql -c "ALTER SYSTEM SET primary_slot_name = ''" -c "SELECT pg_reload_conf()""#)],
         ..STREAMING
     },
@@ -202,6 +220,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["has already been removed", "can no longer access replication slot"],
         explanation: "{upstream} has removed WAL that {node} still needs: no slot kept it, or the slot exceeded max_slot_wal_keep_size. Unless an \
             archive has that WAL, {node} needs a new base backup.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -210,6 +229,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "other-cluster",
         patterns: &["database system identifier differs between the primary and standby"],
         explanation: "{node} and {upstream} come from different runs of initdb. A standby must begin as a base backup of its primary.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -219,6 +239,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["of the primary is behind recovery timeline"],
         explanation: "{node} is on a newer timeline than {upstream}: it was promoted, or has followed a server that was. It can't go back \
             without pg_rewind or a new base backup.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -229,6 +250,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         notices: &["new timeline "],
         explanation: "{node} has WAL from after the point at which the timeline of {upstream} forked off. It can't follow without pg_rewind or \
             a new base backup.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -238,6 +260,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["is ahead of the WAL flush position of this server"],
         may_pass: true,
         explanation: "{node} has more WAL than {upstream}. Unless {upstream} is a standby that is catching up, their histories differ.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -248,6 +271,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         notices: &["record with incorrect prev-link", "invalid resource manager ID", "incorrect resource manager data checksum"],
         may_pass: true,
         explanation: "The WAL that {node} receives doesn't continue its own. That happens after it has run as a primary, or if its files are damaged.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..STREAMING
@@ -258,6 +282,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "setting-below-primary",
         patterns: &["DETAIL: {setting} = {_} is a lower setting than on the primary server, where its value was {value}."],
         explanation: "A standby's {setting} must be at least its primary's. Raise it on the standbys first.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
         lab_command: Some("raise {node}"),
         ..RUNNING
@@ -267,12 +292,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["is not a child of this server's history", "does not contain minimum recovery point"],
         explanation: "{node} has found the history file of a timeline that forked off before its own position. It can't follow that timeline \
             without pg_rewind or a new base backup.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         in_a_restore: Some(&KnownError {
             name: "timeline-not-a-child",
             explanation: "A restore follows the newest timeline in the archive, and that one forked off before the backup of {node}: an \
                 earlier restore may have archived it. With `current`, {node} stays on the backup's timeline.",
+            remedy: Remedy::ChangeSetting,
             commands: &[(Own, r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#), START],
             ..RUNNING
         }),
@@ -281,37 +308,44 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "target-not-reached",
         patterns: &["recovery ended before configured recovery target was reached"],
-        explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or the archive lacks a segment. Without a \
-            target, {node} replays all that there is, and ends recovery.",
-        commands: REMOVE_TARGET,
+        explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or the archive lacks a segment. Correct the \
+            target. Don't just remove it: {node} would then replay everything, including what the target was meant to avoid.",
+        remedy: Remedy::Inspect,
+        commands: SHOW_TARGETS,
         ..RUNNING
     },
     KnownError {
         name: "target-before-backup",
         patterns: &["requested recovery stop point is before consistent recovery point"],
-        explanation: "The recovery target is older than the end of the backup, and recovery only goes forward. Restore an older backup. Without \
-            a target, {node} replays all that there is; unless it is a standby, it then ends recovery.",
-        commands: REMOVE_TARGET,
+        explanation: "The recovery target is older than the end of the backup, and recovery only goes forward. Restore an older backup, or correct \
+            the target. Don't just remove it: {node} would then replay everything, including what the target was meant to avoid.",
+        remedy: Remedy::Inspect,
+        commands: SHOW_TARGETS,
         ..RUNNING
     },
     KnownError {
         name: "several-targets",
         patterns: &["multiple recovery targets specified"],
-        explanation: "The files of {node} set more than one recovery target, and at most one is allowed. These commands remove all of them.",
-        commands: REMOVE_TARGET,
+        explanation: "The files of {node} set more than one recovery target, and at most one is allowed. Keep the one that you mean. Without \
+            any, {node} would replay everything, including what a target was meant to avoid.",
+        remedy: Remedy::Inspect,
+        commands: SHOW_TARGETS,
         ..RUNNING
     },
     KnownError {
         name: "shutdown-at-target",
         notices: &["shutdown at recovery target"],
-        explanation: "With recovery_target_action = shutdown, {node} shuts down at its recovery target, at each start.",
-        commands: REMOVE_TARGET,
+        explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down there at each start. With \
+            `pause`, it stays at the target and can be read.",
+        remedy: Remedy::ChangeSetting,
+        commands: &[(Own, r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
     },
     KnownError {
         name: "target-timeline-missing",
         patterns: &["recovery target timeline {timeline} does not exist"],
         explanation: "recovery_target_timeline is {timeline}, and neither pg_wal nor the archive has that timeline's history file.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, r#"echo "recovery_target_timeline = 'latest'" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
     },
@@ -320,6 +354,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["must specify {_}restore_command"],
         explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends in a promotion. For a standby, \
             the file is standby.signal.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, r#"echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
     },
@@ -335,6 +370,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["could not locate required checkpoint record", "could not locate a valid checkpoint record", "required WAL directory"],
         explanation: "The WAL that {node} needs to start is not in pg_wal: it was deleted, or the backup was taken without it and no \
             restore_command finds it. Removing backup_label or running pg_resetwal would start {node} with damaged data.",
+        remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
         ..RUNNING
@@ -345,6 +381,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "unknown-setting",
         patterns: &[r#"unrecognized configuration parameter "{setting}" in file "{file}" line {line}"#],
         explanation: "This version of PostgreSQL has no setting {setting}. A reload only logs that, and the next start fails.",
+        remedy: Remedy::ChangeSetting,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
     },
@@ -352,6 +389,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "settings-syntax",
         patterns: &[r#"syntax error in file "{file}" line {line},"#],
         explanation: "Line {line} of the file is not of the form name = value. A value with blanks or signs needs single quotes.",
+        remedy: Remedy::ChangeSetting,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
     },
@@ -359,6 +397,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "invalid-setting",
         patterns: &[r#"parameter "{setting}"{_}configuration file "{file}" contains errors"#],
         explanation: "The value of {setting} is invalid. A reload only logs that, and the next start fails.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, "sed -i.bak '/^{setting}[ =]/s/^/#/' {file}"), START],
         ..RUNNING
     },
@@ -366,6 +405,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "hba-syntax",
         patterns: &[r#"line {line} of configuration file "{file}"{_}could not load"#],
         explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs that and keeps the old lines, and the next start fails.",
+        remedy: Remedy::ChangeHba,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
     },
@@ -373,6 +413,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "wal-level-too-low",
         patterns: &["> 0) requires", "WAL archival cannot be enabled when", r#"" exists, but "#],
         explanation: "wal_level is too low for the WAL senders, the archiving or a slot of {node}.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, "echo 'wal_level = logical' >> $PGDATA/postgresql.auto.conf"), START],
         ..RUNNING
     },
@@ -381,6 +422,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("58P01"),
         patterns: &[r#"could not access file """#],
         explanation: "ALTER SYSTEM SET shared_preload_libraries = '' writes a list with one empty name. RESET would have emptied the list.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, "sed -i.bak '/^shared_preload_libraries/d' $PGDATA/postgresql.auto.conf"), START],
         ..RUNNING
     },
@@ -389,6 +431,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("58P01"),
         patterns: &[r#"could not access file "{library}""#],
         explanation: "shared_preload_libraries names {library}, which isn't installed on {node}.",
+        remedy: Remedy::ChangeSetting,
         commands: &[(Own, r#"echo "shared_preload_libraries = ''" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
     },
@@ -403,7 +446,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "port-in-use",
         patterns: &["could not bind {_}Address already in use"],
         explanation: "Another program listens on the port of {node}, most often another PostgreSQL. Find it, and stop it.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
         ..RUNNING
     },
@@ -425,7 +468,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "other-version",
         patterns: &["database files are incompatible with server"],
         explanation: "The data directory of {node} is of another major version than its programs. A standby needs its primary's major version.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Own, "cat $PGDATA/PG_VERSION; postgres --version")],
         ..RUNNING
     },
@@ -435,7 +478,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "hot-standby-off",
         patterns: &["the database system is not accepting connections"],
         explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
-        commands: &[(Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf"), (Own, "pg_ctl restart")],
+        remedy: Remedy::ChangeSetting,
+        commands: &[(Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf"), (Own, RESTART_SERVER)],
         ..SERVING
     },
     KnownError {
@@ -444,7 +488,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         may_pass: true,
         explanation: "{node} accepts connections once recovery has reached a consistent state. It has much WAL to replay, or waits for \
             WAL. A restore_command that hangs logs nothing, and has no timeout.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
         ..SERVING
     },
@@ -452,6 +496,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "hba-no-entry-for-clients",
         patterns: &["no pg_hba.conf entry for host"],
         explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
+        remedy: Remedy::ChangeHba,
         commands: &[(Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
         ..SERVING
     },
@@ -460,6 +505,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["in a read-only transaction"],
         explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role. A \
             session keeps the value that its database or role had when it began.",
+        remedy: Remedy::ChangeSetting,
         commands: &[
             (Own, r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#),
             (Own, r#"psql -d postgres -c "ALTER DATABASE lab RESET default_transaction_read_only" -c "ALTER ROLE replab_writer RESET default_transaction_read_only""#),
@@ -471,7 +517,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "clients-table-missing",
         patterns: &[r#"relation "replab.writes" does not exist"#],
         explanation: "The table that the lab's clients write to was dropped or renamed. Standbys replay that too.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Own, r"psql -c '\dt *.write*'")],
         lab_command: Some("reset"),
         ..SERVING
@@ -483,21 +529,25 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["FATAL: archive command "],
         explanation: "archive_command isn't found, can't be run or has crashed. That ends the archiver, and pg_stat_archiver counts no \
             failure. {node} keeps its WAL, and starts a new archiver within about a minute.",
+        remedy: Remedy::ChangeSetting,
         commands: SET_ARCHIVE_COMMAND,
         ..ARCHIVING
     },
     KnownError {
         name: "archive-command-fails",
         notices: &["archive command failed with exit code", "archive command was terminated"],
-        explanation: "archive_command fails, so {node} keeps the segment and all later ones in pg_wal, and tries again each minute. If the archive has \
-            another file of that name, a second cluster archives into the same directory.",
-        commands: SET_ARCHIVE_COMMAND,
+        explanation: "archive_command fails, so {node} keeps the segment and all later ones in pg_wal, and tries again each minute. The \
+            command's own output says why: its directory may be missing, full or not writable. If the archive has another file of that name, a \
+            second cluster archives into the same directory.",
+        remedy: Remedy::Inspect,
+        commands: &[(Own, r#"psql -c "SHOW archive_command" -c "SELECT last_failed_wal, last_failed_time FROM pg_stat_archiver""#)],
         ..ARCHIVING
     },
     KnownError {
         name: "archive-command-missing",
         notices: &["archive_mode enabled, yet", r#""archive_mode" enabled, yet"#],
         explanation: "archive_mode is on and archive_command is empty, so {node} keeps all its WAL until there is a command.",
+        remedy: Remedy::ChangeSetting,
         commands: SET_ARCHIVE_COMMAND,
         ..ARCHIVING
     },
@@ -531,7 +581,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" has neither REPLICA IDENTITY index nor PRIMARY KEY"#],
         explanation: "{table} has no key on {node} by which to find the row of an UPDATE or a DELETE. Give it the key that it has on {upstream}.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
         ..APPLY
     },
@@ -540,9 +590,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("23505"),
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
         explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
-            to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again. If the table is empty, \
-            look for a unique index on it that {upstream} lacks.",
-        only_inspects: true,
+            to skip. Save the rows that only {node} has. Then delete the rows of that table there, and the copy starts again. If a foreign key \
+            refuses that, SET session_replication_role = replica first. If the table is empty, look for a unique index on it that {upstream} lacks.",
+        remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
     },
@@ -573,11 +623,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-free-worker",
         notices: &["out of background worker slots", "out of logical replication worker slots"],
-        explanation: "Each subscription needs a worker, and each table that is being copied another one. {node} has none left, and raising \
-            the limits needs a restart.",
+        explanation: "Each subscription needs a worker, and each table that is being copied another one. {node} has none left. Raising the \
+            limits needs a restart, and its standbys come first: one with a lower max_worker_processes stops replaying.",
+        remedy: Remedy::ChangeSetting,
         commands: &[
+            (OwnStandbys, "echo 'max_worker_processes = 60' >> $PGDATA/postgresql.auto.conf"),
+            (OwnStandbys, RESTART_SERVER),
             (Own, r#"psql -c "ALTER SYSTEM SET max_worker_processes = 60" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
-            (Own, "pg_ctl restart"),
+            (Own, RESTART_SERVER),
         ],
         ..APPLY
     },
@@ -595,7 +648,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         may_pass: true,
         explanation: "The worker can't log in at {upstream}. It connects to a database like any client, so pg_hba.conf needs a line for that \
             database, and not for `replication`.",
-        only_inspects: true,
+        remedy: Remedy::Inspect,
         commands: &[(Own, r"psql -d {database} -c '\dRs+'")],
         ..APPLY
     },
