@@ -6,7 +6,7 @@ use crate::cluster::command::{ArchiveCommand, Command, MemberCommand, NodeComman
 use crate::cluster::log::known_errors::{self, KnownError, RESTART_SERVER, Remedy, Shell};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
-use crate::cluster::nodes::standby_settings::PauseReason;
+use crate::cluster::nodes::standby_settings::{AT_LEAST, PauseReason};
 use crate::cluster::wording;
 use crate::cluster::work::ledger;
 use crate::commands::admit;
@@ -19,6 +19,10 @@ use crate::{Lab, LabStage, Model, Node, NodeName};
 const UNKNOWN: &str = "unknown";
 /// The `cause` of a problem whose error isn't in the table.
 const OTHER_ERROR: &str = "other-error";
+/// How much a fix adds to a limit on WAL senders or workers.
+const RAISE_BY: u64 = 20;
+/// Saves the data of a server that doesn't run.
+pub(crate) const COPY_DATA: &str = "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX)";
 
 /// The state of the whole lab: `replab status --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,7 +201,7 @@ impl<'a> Model<'a> {
             }
             None => format!("any rows that only {} has", node.name),
         };
-        format!(" A rebuild discards {discarded}, so these commands save a copy first.")
+        format!(" The fix discards {discarded}, so its shell commands save a copy first.")
     }
 
     fn explain(self, problem: &Problem) -> Diagnosis {
@@ -368,6 +372,14 @@ impl<'a> Model<'a> {
             ("node", problem.node.name.to_string()),
             ("user", user.unwrap_or(REPLICATION_ROLE).to_owned()),
         ]);
+        for (hole, setting) in [
+            ("more_senders", "max_wal_senders"),
+            ("more_workers", "max_worker_processes"),
+        ] {
+            if let Some(highest) = self.highest_value_of(setting) {
+                values.insert(hole, (highest + RAISE_BY).to_string());
+            }
+        }
         if let Some(upstream) = self.connected_node(problem) {
             values.insert("upstream", upstream.to_string());
         }
@@ -385,6 +397,13 @@ impl<'a> Model<'a> {
             );
         }
         values
+    }
+
+    /// The highest value that any node has for a setting of [`AT_LEAST`].
+    fn highest_value_of(self, setting: &str) -> Option<u64> {
+        let index = AT_LEAST.iter().position(|name| *name == setting)?;
+        let limits = self.nodes.iter().filter_map(|node| node.sample.as_ref()?.limits);
+        limits.map(|values| values[index]).max()
     }
 
     /// Fills in commands of the table. There are none if one of them lacks a value, or would need to quote it.
@@ -443,7 +462,12 @@ impl<'a> Model<'a> {
         match &self.primary {
             Some(primary) if primary != name && node.is_primary() && self.patroni.is_none() => {
                 let text = format!("{how} {primary} is the primary now, so a plain start would make two.");
-                explained(cause, text).fixed_by(self, rejoin(name))
+                let mut diagnosis = explained(cause, text).fixed_by(self, rejoin(name));
+                if !diagnosis.fix.is_empty() {
+                    diagnosis.fix.insert(0, ShellLine::new(name, COPY_DATA));
+                    diagnosis.remedy = Remedy::Rebuild;
+                }
+                diagnosis
             }
             _ => explained(cause, how).fixed_by(self, PowerAction::Start.command_for(name.clone())),
         }

@@ -132,7 +132,8 @@ impl<'a> Model<'a> {
     fn explain_vacancy(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
         let keys = &patroni.keys;
         if keys.config.is_paused {
-            let text = "The cluster is paused, so Patroni promotes no standby.";
+            let text = "The cluster is paused, so Patroni promotes no standby. Once it is resumed, one may be promoted at once: \
+                        first check that no other node has more WAL.";
             return explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume);
         }
 
@@ -165,12 +166,7 @@ impl<'a> Model<'a> {
             text +=
                 &format!(" Bring {node} back if you can: it may have acknowledged writes that no running node has.");
         }
-        if let Some(best) = self.best_candidate(patroni) {
-            text += &format!(
-                " A manual failover loses the writes that its candidate lacks. If you accept that, choose the standby \
-                 with the most WAL: `patronictl failover --candidate {best} --force`."
-            );
-        }
+        text += &self.advise_on_manual_failover(patroni).unwrap_or_default();
 
         Diagnosis {
             lab_command: stopped.map(|(_, command)| command.to_string()),
@@ -191,15 +187,28 @@ impl<'a> Model<'a> {
         })
     }
 
-    /// The standby with the most WAL, of those that answer and may be promoted.
-    fn best_candidate(self, patroni: &Patroni) -> Option<&'a NodeName> {
-        let may_be_promoted = |node: &&Node| {
-            let status = patroni.member(&node.name).and_then(|member| member.status.as_ref());
-            node.is_standby() && node.is_responding() && status.is_some_and(|status| !status.has_nofailover_tag)
+    /// Only the standby with the most WAL is ever offered: Patroni would rewind it to follow any other.
+    fn advise_on_manual_failover(self, patroni: &Patroni) -> Option<String> {
+        let status_of = |node: &Node| patroni.member(&node.name)?.status.as_ref();
+        let may_be_promoted = |node: &Node| status_of(node).is_some_and(|status| !status.has_nofailover_tag);
+        let position = |node: &Node| node.sample.as_ref().map(|sample| (sample.timeline, sample.wal));
+
+        let standbys = self
+            .nodes
+            .iter()
+            .filter(|node| node.is_standby() && node.is_responding());
+        let best = standbys.max_by_key(|node| (position(node), may_be_promoted(node)))?;
+        let name = &best.name;
+        let step = if may_be_promoted(best) {
+            format!("If you accept that, type `patronictl failover --candidate {name} --force`.")
+        } else if status_of(best).is_some() {
+            "Remove its tag nofailover, and reload its Patroni.".to_owned()
+        } else {
+            "Its Patroni doesn't answer: repair that first.".to_owned()
         };
-        let candidates = self.group.nodes.iter().filter(may_be_promoted);
-        let best = candidates.max_by_key(|node| node.sample.as_ref().map(|sample| (sample.timeline, sample.wal)))?;
-        Some(&best.name)
+        Some(format!(
+            " Of the running standbys, {name} has the most WAL. A failover loses the writes that it lacks. {step}"
+        ))
     }
 }
 

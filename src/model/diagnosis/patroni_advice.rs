@@ -4,7 +4,7 @@ use crate::cluster::command::{PatroniCommand, ShellLine};
 use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, START_SERVER};
 use crate::cluster::patroni::{DynamicConfig, SCOPE};
 use crate::cluster::replication::sync_rule::SyncRule;
-use crate::diagnosis::explanation::Diagnosis;
+use crate::diagnosis::explanation::{COPY_DATA, Diagnosis};
 use crate::diagnosis::problems::{Problem, ProblemState};
 use crate::{Model, Node};
 
@@ -22,7 +22,7 @@ impl Model<'_> {
         }
 
         replace_fixes(problem, &patroni.keys.config, diagnosis);
-        let needs_patroni = |line: &ShellLine| line.script.starts_with("patronictl");
+        let needs_patroni = |line: &ShellLine| line.script.contains("patronictl");
         if member.status.is_none() && diagnosis.fix.iter().any(needs_patroni) {
             diagnosis.fix.clear();
         }
@@ -48,8 +48,12 @@ impl Model<'_> {
         }
         if patroni.keys.config.is_paused {
             diagnosis.explanation += " The cluster is paused, so Patroni doesn't repair that.";
-            diagnosis.remedy = Remedy::Other;
             *diagnosis = std::mem::take(diagnosis).fixed_by(self, PatroniCommand::Resume);
+            if diagnosis.remedy == Remedy::Rebuild {
+                diagnosis
+                    .fix
+                    .insert(0, ShellLine::new(name, save_command(problem.node)));
+            }
         } else if problem.state == ProblemState::Down {
             diagnosis.explanation += " Patroni runs there, and starts it again.";
         }
@@ -66,7 +70,15 @@ impl Model<'_> {
 /// Replaces the commands that would fight Patroni.
 fn replace_fixes(problem: &Problem, config: &DynamicConfig, diagnosis: &mut Diagnosis) {
     let name = &problem.node.name;
+    // Patroni includes this file, and doesn't write it.
+    let edits_base_file = diagnosis
+        .fix
+        .iter()
+        .any(|line| line.script.ends_with("/postgresql.base.conf"));
     match diagnosis.remedy {
+        // Without a fix, there is no node to copy.
+        Remedy::Rebuild if diagnosis.fix.is_empty() => {}
+        Remedy::ChangeSetting if edits_base_file => {}
         Remedy::Rebuild => replace_rebuild(problem, config, diagnosis),
         Remedy::Repoint => diagnosis.fix.clear(),
         Remedy::ChangeSetting => {
@@ -101,11 +113,15 @@ fn replace_rebuild(problem: &Problem, config: &DynamicConfig, diagnosis: &mut Di
         };
     }
 
-    let save = if problem.node.is_responding() {
+    let save = save_command(problem.node);
+    let reinit = format!("{save} && patronictl reinit {SCOPE} {name} --force --wait");
+    diagnosis.fix = vec![ShellLine::new(name, reinit)];
+}
+
+fn save_command(node: &Node) -> &'static str {
+    if node.is_responding() {
         "pg_dumpall -f $(mktemp ~/old.XXXXXX)"
     } else {
-        "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX)"
-    };
-    let reinit = format!("patronictl reinit {SCOPE} {name} --force --wait");
-    diagnosis.fix = vec![ShellLine::new(name, save), ShellLine::new(name, reinit)];
+        COPY_DATA
+    }
 }

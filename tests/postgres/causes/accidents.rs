@@ -41,6 +41,7 @@ everywhere! { WriterPlan::default();
     restore_that_pauses_at_a_raised_setting_is_not_healthy
     cause_is_found_whatever_the_format_of_the_log
     full_archive_is_no_full_data_disk
+    fix_for_a_former_primary_saves_its_data
     fix_for_a_restore_that_shuts_down_keeps_the_dropped_table
 }
 
@@ -676,5 +677,26 @@ async fn fix_for_a_restore_that_shuts_down_keeps_the_dropped_table(mut harness: 
         .until_psql("r", "SELECT pg_get_wal_replay_pause_state()", "paused")
         .await;
     assert_eq!(harness.psql("r", "SELECT n FROM public.saved").await, "7");
+    harness.close().await;
+}
+
+async fn fix_for_a_former_primary_saves_its_data(mut harness: Harness) {
+    let commands = [
+        "refuse p | s1 s2",
+        "sql p CREATE TABLE public.stranded AS SELECT 'only on p' AS note",
+        "sql p CHECKPOINT",
+        "kill p",
+        "promote s1",
+        "heal p s1",
+    ];
+    run(&mut harness, &commands).await;
+
+    for line in until_cause(&mut harness, "p", "killed").await.fix {
+        harness.command(&format!("shell {} {}", line.node, line.script)).await;
+    }
+    harness
+        .until_psql("p", "SELECT to_regclass('public.stranded') IS NULL", "t")
+        .await;
+    harness.command("shell p grep -rq 'only on p' ~/old.*/*/base").await;
     harness.close().await;
 }

@@ -71,11 +71,16 @@ async fn issue_2222_synchronous_standby_with_nofailover(lab: &mut Harness) {
     set_tag(lab, "s2", "nosync").await;
     lab.command("sync first 1 (s1, s2)").await;
     until(lab, "sync_state(s1) = sync").await;
+    lab.command("refuse p s2").await;
     until_writes(lab, 40).await;
 
-    run_all(lab, &["kill p", "lease skip"]).await;
+    run_all(lab, &["kill p", "lease skip", "heal p s2"]).await;
     until_cause(lab, "s1", "patroni-nofailover").await;
-    until_cause(lab, "s2", "patroni-not-synchronous").await;
+    let diagnosis = until_cause(lab, "s2", "patroni-not-synchronous").await;
+    assert!(
+        !diagnosis.explanation.contains("--candidate s2"),
+        "s1 has more: {diagnosis:?}"
+    );
     assert_holds_for(lab, "leader = none", 3).await;
 
     lab.command("start p").await;

@@ -31,7 +31,7 @@ pub enum Shell {
 pub enum Remedy {
     /// They only show what is wrong, because the evidence doesn't select one fix.
     Inspect,
-    /// They replace the node's data with a new base backup.
+    /// They discard what only this node has, by a new base backup or by `pg_rewind`.
     Rebuild,
     /// They change how a standby connects to its upstream.
     Repoint,
@@ -46,6 +46,7 @@ pub enum Remedy {
 ///
 /// - `{node}` has logged the error, and logs in at `{upstream}` as `{user}`.
 /// - `{source}` is the node that it should follow, and `{SOURCE}` the same as in `$P_HOST`.
+/// - `{more_senders}` and `{more_workers}` are higher than any node's `max_wal_senders` and `max_worker_processes`.
 /// - `{subscription}` is in `{database}`, and connects to `{source_database}`. Its failed transaction ends at `{lsn}`.
 #[derive(Debug)]
 pub struct KnownError {

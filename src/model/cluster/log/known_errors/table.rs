@@ -40,6 +40,7 @@ const APPLY: KnownError = KnownError {
 pub const START_SERVER: &str = "pg_ctl start";
 pub const RESTART_SERVER: &str = "pg_ctl restart";
 const START: (Shell, &str) = (Own, START_SERVER);
+const TURN_ON_HOT_STANDBY: (Shell, &str) = (Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf");
 
 /// The lab's replication role has its password in `~/.pgpass`.
 const REPOINT: &[(Shell, &str)] = &[(
@@ -151,9 +152,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             restart, and the standbys come first: one that has a lower value than its upstream stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
-            (UpstreamsStandbys, "echo 'max_wal_senders = 40' >> $PGDATA/postgresql.auto.conf"),
+            (UpstreamsStandbys, "echo 'max_wal_senders = {more_senders}' >> $PGDATA/postgresql.auto.conf"),
             (UpstreamsStandbys, RESTART_SERVER),
-            (Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = 40""#),
+            (Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = {more_senders}""#),
             (Upstream, RESTART_SERVER),
         ],
         ..STREAMING
@@ -336,9 +337,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "shutdown-at-target",
         notices: &["shutdown at recovery target"],
         explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down there at each start. With \
-            `pause`, it stays at the target and can be read.",
+            `pause` and hot_standby, it stays at the target and can be read.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), START],
+        commands: &[(Own, r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), TURN_ON_HOT_STANDBY, START],
         ..RUNNING
     },
     KnownError {
@@ -479,7 +480,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["the database system is not accepting connections"],
         explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf"), (Own, RESTART_SERVER)],
+        commands: &[TURN_ON_HOT_STANDBY, (Own, RESTART_SERVER)],
         ..SERVING
     },
     KnownError {
@@ -590,8 +591,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("23505"),
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
         explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
-            to skip. Save the rows that only {node} has. Then delete the rows of that table there, and the copy starts again. If a foreign key \
-            refuses that, SET session_replication_role = replica first. If the table is empty, look for a unique index on it that {upstream} lacks.",
+            to skip. Save the rows that only {node} has. Then SET session_replication_role = replica there, so that no foreign key \
+            refuses or cascades, and DELETE the rows of that table. The copy then starts again. If the table is empty, look for a unique index on it that {upstream} lacks.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
@@ -627,9 +628,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             limits needs a restart, and its standbys come first: one with a lower max_worker_processes stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
-            (OwnStandbys, "echo 'max_worker_processes = 60' >> $PGDATA/postgresql.auto.conf"),
+            (OwnStandbys, "echo 'max_worker_processes = {more_workers}' >> $PGDATA/postgresql.auto.conf"),
             (OwnStandbys, RESTART_SERVER),
-            (Own, r#"psql -c "ALTER SYSTEM SET max_worker_processes = 60" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
+            (Own, r#"psql -c "ALTER SYSTEM SET max_worker_processes = {more_workers}" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
             (Own, RESTART_SERVER),
         ],
         ..APPLY
