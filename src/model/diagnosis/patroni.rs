@@ -177,11 +177,12 @@ impl<'a> Model<'a> {
     /// A synchronous standby or else the old leader, whose Patroni doesn't run, and the command that brings it back.
     fn stopped_node_to_bring_back(self, patroni: &Patroni) -> Option<(NodeName, Command)> {
         let keys = &patroni.keys;
-        let synchronous = keys
-            .sync_standbys
-            .iter()
-            .filter(|_| keys.config.synchronous_mode == SynchronousMode::On);
-        synchronous.chain(&self.primary).find_map(|name| {
+        let synchronous = match keys.config.synchronous_mode {
+            SynchronousMode::On => keys.sync_standbys.as_slice(),
+            // Under a quorum, no single standby is sure to have every write.
+            SynchronousMode::Quorum | SynchronousMode::Off => &[],
+        };
+        synchronous.iter().chain(&self.primary).find_map(|name| {
             let command = repair_command(patroni, &Service::Patroni(name.clone()))?;
             Some((name.clone(), command))
         })
