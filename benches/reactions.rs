@@ -35,7 +35,15 @@ struct Case {
 
 const BLOCK_COMMITS: &[&str] = &["sync first 1 (s1)", "freeze s1"];
 
-const CASES: [Case; 11] = [
+const SUBSCRIBE: &[&str] = &[
+    "add x fresh",
+    "sql p CREATE TABLE public.notes (id int); CREATE PUBLICATION pub FOR TABLE public.notes",
+    "sql x CREATE TABLE public.notes (id int)",
+    "shell x psql -c \"CREATE SUBSCRIPTION sub CONNECTION 'host=$P_HOST port=$P_PORT dbname=lab user=replab' PUBLICATION pub\"",
+    "shell x until psql -Atc 'SELECT srsubstate FROM pg_subscription_rel' | grep r; do sleep 0.1; done",
+];
+
+const CASES: [Case; 15] = [
     Case {
         name: "a kill is shown",
         preparation: &[],
@@ -116,7 +124,54 @@ const CASES: [Case; 11] = [
         is_shown: |model, _| all_stream(model),
         limit_ms: 1_500.0,
     },
+    // A symptom and its cause are due within five seconds of the symptom's threshold.
+    Case {
+        name: "symptom: replay stands still for 3 s",
+        preparation: &[
+            "set max_standby_streaming_delay -1 on s1",
+            "sql s1:report BEGIN; SELECT count(*) FROM replab.writes",
+        ],
+        commands: &["sql p BEGIN; LOCK replab.writes; COMMIT"],
+        is_shown: |model, _| has_cause(model, "recovery-conflict"),
+        limit_ms: 8_000.0,
+    },
+    Case {
+        name: "symptom: nothing is archived for 5 s",
+        preparation: &[
+            "archive on",
+            "restart p",
+            "sql p ALTER SYSTEM SET archive_command = 'sleep 12'",
+            "sql p SELECT pg_reload_conf()",
+        ],
+        commands: &["sql p SELECT pg_logical_emit_message(true, 'bench', ''), pg_switch_wal()"],
+        is_shown: |model, _| has_cause(model, "archive-command-hangs"),
+        limit_ms: 10_000.0,
+    },
+    Case {
+        name: "symptom: a subscription lacks a table",
+        preparation: SUBSCRIBE,
+        commands: &["sql p CREATE TABLE public.tags (id int); ALTER PUBLICATION pub ADD TABLE public.tags"],
+        is_shown: |model, _| has_cause(model, "subscription-not-refreshed"),
+        limit_ms: 5_000.0,
+    },
+    Case {
+        name: "symptom: a subscription is stuck for 3 s",
+        preparation: SUBSCRIBE,
+        commands: &[
+            "sql x:report BEGIN; LOCK public.notes",
+            "sql p INSERT INTO public.notes VALUES (1)",
+        ],
+        is_shown: |model, _| has_cause(model, "lock"),
+        limit_ms: 8_000.0,
+    },
 ];
+
+fn has_cause(model: Model, cause: &str) -> bool {
+    model
+        .problems()
+        .iter()
+        .any(|found| model.diagnose(found).cause == cause)
+}
 
 fn link_of_s1(model: Model) -> Option<LinkStatus> {
     Some(model.standby_status(model.node(&name("s1"))?).link)

@@ -9,6 +9,7 @@ use replab_model::cluster::nodes::sample::{NodeObservation, Role};
 use replab_model::cluster::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
 use replab_model::cluster::restore::target::Target;
 use replab_model::cluster::restore::{BackupContents, BackupName, CommitRecord, CopyReading, RestoreOutput};
+use replab_model::cluster::work::ledger::WRITES_TABLE;
 use replab_model::vocabulary::text::format_bytes;
 use replab_model::{ExactStep, Lsn, NodeName};
 use replab_pg::control::Control;
@@ -233,7 +234,7 @@ async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
 async fn read_copy(lab: &Context, name: &NodeName, control: &Control, started: Instant) -> Result<CopyReading> {
     let locked = control.query_column(sql::LOCKED_TABLES).await?;
     let rows = async {
-        if locked.iter().any(|table| table == sql::WRITES_TABLE) {
+        if locked.iter().any(|table| table == WRITES_TABLE) {
             return Err("their table is locked".to_owned());
         }
         let read = control.read_visible_writes().await.map_err(|why| why.to_string());

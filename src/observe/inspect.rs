@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::inspection::{Inspection, SubscriptionProgress, Wait};
+use replab_model::cluster::nodes::inspection::{Inspection, PublisherState, SubscriptionProgress, Wait};
 use replab_model::cluster::nodes::sample::{LockWait, NodeObservation, Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::SampledSubscription;
 use replab_model::vocabulary::terms::Stream;
-use replab_model::{Lsn, NodeName, lock_ignoring_poison};
-use replab_pg::control::{Control, ControlError};
+use replab_model::{Lsn, NodeName, escape_control_chars, lock_ignoring_poison};
+use replab_pg::control::{Control, ControlError, SubscriptionReading};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -78,7 +78,8 @@ pub(crate) struct Inspector {
 }
 
 impl Inspector {
-    /// Returns when nothing receives its messages any more. A failed inspection needs no message: the samples show why.
+    /// Returns when nothing receives its messages any more. If a server can't be inspected at all, it sends nothing, and
+    /// the model notices that the last inspection has become old.
     pub(crate) async fn run(self) {
         let mut clock = self.idle_mode.interval_slowing_to(INTERVAL, IDLE_INTERVAL);
         let mut was_empty = false;
@@ -121,7 +122,10 @@ impl Inspector {
             Plan::Server(subscriptions) => subscriptions,
         };
 
-        let (mut inspection, lock_wait) = answer_of(self.control.inspect()).await?;
+        let (mut inspection, lock_wait) = answer_of(self.control.inspect())
+            .await
+            .inspect_err(|why| tracing::debug!(%why, "no inspection"))
+            .ok()?;
         for subscription in &subscriptions {
             let progress = self.inspect_subscription(subscription, &inspection.waits).await;
             inspection.subscriptions.extend(progress);
@@ -129,25 +133,53 @@ impl Inspector {
         Some((inspection, lock_wait))
     }
 
+    /// None if the subscription is gone.
     async fn inspect_subscription(
         &self,
         subscription: &SampledSubscription,
         waits: &[Wait],
     ) -> Option<SubscriptionProgress> {
-        let mut reading = answer_of(self.control.inspect_subscription(subscription, waits)).await??;
+        let mut reading = match answer_of(self.control.inspect_subscription(subscription, waits)).await {
+            Ok(reading) => reading?,
+            Err(why) => {
+                return Some(SubscriptionProgress {
+                    name: subscription.name.clone(),
+                    database: subscription.database.clone(),
+                    error: Some(format!("{}: {why}", self.node)),
+                    ..SubscriptionProgress::default()
+                });
+            }
+        };
 
-        let publisher = subscription.publisher.node.as_ref();
-        let database = subscription.source_database();
-        if let Some(publisher) = publisher.and_then(|node| self.controls.get(node))
-            && !database.is_empty()
-        {
-            reading.progress.publisher = answer_of(publisher.inspect_publisher(database, &reading)).await;
+        match self.inspect_publisher(subscription, &reading).await {
+            Ok(publisher) => reading.progress.publisher = Some(publisher),
+            Err(why) => reading.progress.error = Some(why),
         }
         Some(reading.progress)
     }
+
+    async fn inspect_publisher(
+        &self,
+        subscription: &SampledSubscription,
+        reading: &SubscriptionReading,
+    ) -> Result<PublisherState, String> {
+        let node = subscription.publisher.node.as_ref();
+        let Some((node, control)) = node.and_then(|node| Some((node, self.controls.get(node)?))) else {
+            return Err("its connection string leads to no node of the lab".to_owned());
+        };
+        let database = subscription.source_database();
+        if database.is_empty() {
+            return Err("its connection string has no dbname".to_owned());
+        }
+
+        let answer = answer_of(control.inspect_publisher(database, reading)).await;
+        answer.map_err(|why| format!("{node}: {why}"))
+    }
 }
 
-async fn answer_of<T>(call: impl Future<Output = Result<T, ControlError>>) -> Option<T> {
-    let answer = timeout(TIMEOUT, call).await.ok()?;
-    answer.inspect_err(|why| tracing::debug!(%why, "no inspection")).ok()
+async fn answer_of<T>(call: impl Future<Output = Result<T, ControlError>>) -> Result<T, String> {
+    match timeout(TIMEOUT, call).await {
+        Ok(answer) => answer.map_err(|why| escape_control_chars(&why.to_string())),
+        Err(_) => Err(format!("no answer within {} ms", TIMEOUT.as_millis())),
+    }
 }

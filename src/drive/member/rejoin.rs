@@ -9,11 +9,12 @@ use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use futures_util::future::try_join3;
+use futures_util::future::{try_join, try_join3};
 use replab_model::cluster::command::RejoinMethod;
 use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
 use replab_model::cluster::messages::{Milestone, OpOutput};
-use replab_model::cluster::nodes::sample::Sample;
+use replab_model::cluster::nodes::inspection::Wait;
+use replab_model::cluster::nodes::sample::{Role, Sample};
 use replab_model::cluster::work::ledger::{self, WriteIds};
 use replab_model::cluster::work::node_rows::NodeReading;
 use replab_model::vocabulary::terms::Stream;
@@ -57,6 +58,13 @@ struct LocalData {
     timeline: u32,
     /// The end of its WAL.
     end: Lsn,
+}
+
+/// The rows that a node showed before it was stopped.
+struct RunningRows {
+    reading: NodeReading,
+    /// Whether it is a standby whose replay stood still, so that no rows were being added.
+    is_final: bool,
 }
 
 /// What was found, or why the node has no rows that can be read.
@@ -137,7 +145,6 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
     } = request;
     require_login(&op.lab, node, source).await?;
     // A standby that can't follow may never start again.
-    let shows_all_rows = replays_at_once(&op.lab, node).await;
     let rows_while_running = read_running_node(&op.lab, node).await;
     op.lab.show_node_activity(node, "stopping").await;
     stop_node(op, node).await?;
@@ -163,7 +170,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         .await
         .map_err(with_retry_advice)?;
 
-    let is_counted = shows_all_rows && rows_while_running.is_some();
+    let is_counted = rows_while_running.as_ref().is_some_and(|rows| rows.is_final);
     let found = match run.count_diverged_rows(clients, is_counted).await {
         Ok(found) => found,
         Err(why) if method == Some(RejoinMethod::Rebuild) => Err(why.to_string()),
@@ -181,7 +188,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
     // These rows can still be inspected now; the next steps may discard them.
     let discarded_rows = match (&found, rows_while_running) {
         (Ok(found), _) => Ok(found.diverged_rows.clone()),
-        (Err(_), Some(reading)) => run.rows_missing_on_source(reading, clients).await?,
+        (Err(_), Some(rows)) => run.rows_missing_on_source(rows.reading, clients).await?,
         (Err(why), None) => Err(why.clone()),
     };
     if let Ok(rows) = &discarded_rows {
@@ -258,24 +265,24 @@ async fn require_login(lab: &Context, node: &NodeName, source: &NodeName) -> Res
     }
 }
 
-/// Whether a node answers, and neither a pause nor a delay hides rows that it has received.
-async fn replays_at_once(lab: &Context, node: &NodeName) -> bool {
-    let read = async {
-        lab.runtime.is_up(node).await.ok()?.then_some(())?;
-        lab.control_connection(node).ok()?.sample().await.ok()
-    };
-    read.await
-        .is_some_and(|sample| !sample.replay_paused && sample.apply_delay_ms().is_none())
-}
-
-/// The rows that a node shows now; None if it doesn't answer.
-async fn read_running_node(lab: &Context, node: &NodeName) -> Option<NodeReading> {
+/// The rows that a node shows now. None if it doesn't answer, or if a pause, a delay or a recovery conflict may hide rows
+/// that it has received.
+async fn read_running_node(lab: &Context, node: &NodeName) -> Option<RunningRows> {
     if !lab.runtime.is_up(node).await.ok()? {
         return None;
     }
 
     let control = lab.control_connection(node).ok()?;
-    timeout(READ_TIMEOUT, control.read_visible_writes()).await.ok()?.ok()
+    let (before, (inspection, _)) = try_join(control.sample(), control.inspect()).await.ok()?;
+    let has_conflict = inspection.waits.iter().any(Wait::is_recovery_conflict);
+    if before.replay_paused || before.apply_delay_ms().is_some() || has_conflict {
+        return None;
+    }
+
+    let reading = timeout(READ_TIMEOUT, control.read_visible_writes()).await.ok()?.ok()?;
+    let after = control.sample().await.ok()?;
+    let is_final = after.role == Role::Standby && after.replayed == before.replayed;
+    Some(RunningRows { reading, is_final })
 }
 
 async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::vocabulary::terms::worded;
-use crate::{Group, NodeName, Stamp};
+use crate::{Group, Node, NodeName, Stamp};
 
 pub(crate) mod clients;
 pub(crate) mod handovers;
@@ -110,12 +110,6 @@ impl DynamicConfig {
     /// Whether Patroni promises to promote only a standby that has all acknowledged writes.
     pub fn is_synchronous(&self) -> bool {
         self.synchronous_mode != SynchronousMode::Off
-    }
-
-    /// Whether Patroni itself promotes only the synchronous standbys. In quorum mode another standby may win too, if enough
-    /// of them confirm that it isn't behind.
-    pub(crate) fn elects_only_synchronous(&self) -> bool {
-        self.synchronous_mode == SynchronousMode::On
     }
 }
 
@@ -364,6 +358,21 @@ impl Group {
     pub(crate) fn has_synchronous_patroni(&self) -> bool {
         let patroni = self.patroni.as_ref();
         patroni.is_some_and(|patroni| patroni.keys.config.is_synchronous())
+    }
+
+    /// Whether Patroni's synchronous mode lets a standby win an election. In quorum mode it needn't be one of the
+    /// `synchronous` standbys itself, if they can confirm that it isn't behind.
+    pub(crate) fn patroni_may_elect(&self, standby: &NodeName, synchronous: &[NodeName]) -> bool {
+        let answers = |name: &NodeName| self.node(name).is_some_and(Node::is_responding);
+        match self
+            .patroni
+            .as_ref()
+            .map(|patroni| patroni.keys.config.synchronous_mode)
+        {
+            None | Some(SynchronousMode::Off) => true,
+            Some(SynchronousMode::On) => synchronous.contains(standby),
+            Some(SynchronousMode::Quorum) => synchronous.contains(standby) || synchronous.iter().any(answers),
+        }
     }
 
     /// Whether Patroni promises that every acknowledged write is on a standby, whatever the rule is.

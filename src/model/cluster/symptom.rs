@@ -48,6 +48,8 @@ worded! {
 
         // This and all later ones are warnings.
         Behind = "behind",
+        /// The lab can't find out whether a subscription's rows arrive.
+        Unchecked = "unchecked",
         CommitsWouldWait = "commits would wait",
         ForeignSender = "foreign sender",
         LockWait = "lock wait",
@@ -100,6 +102,9 @@ impl Symptom {
         if self == Self::HoldsVacuum {
             // By default a standby sends its feedback only every ten seconds.
             12_000
+        } else if self == Self::Unchecked {
+            // On a busy machine, one or two inspections may time out.
+            6_000
         } else if BRIEF.contains(&self) {
             // While somebody uses the lab, a second inspection confirms it within this time.
             2_500

@@ -39,6 +39,7 @@ pub(super) fn command_that_shows(finding: &Finding, has_patroni: bool) -> &'stat
         | Symptom::NotApplying
         | Symptom::NotCopying
         | Symptom::LacksTables
+        | Symptom::Unchecked
         | Symptom::RowsDiffer => r#"psql -x -c "SELECT * FROM pg_stat_subscription_stats""#,
         Symptom::SlotKeepsWal | Symptom::SlotLost | Symptom::HoldsVacuum => {
             r#"psql -c "SELECT slot_name, active, wal_status, restart_lsn, safe_wal_size FROM pg_replication_slots""#

@@ -104,6 +104,8 @@ pub enum SubscriptionCause<'a> {
     /// These tables of the subscription have left its publications.
     NotPublished(&'a Tables),
     PublicationEmpty,
+    /// Why the lab can't read its catalogs.
+    Unreadable(&'a str),
 }
 
 /// Why archiving fails, or a restore wouldn't get all writes.
@@ -233,6 +235,7 @@ impl<'a> Finding<'a> {
                 }
                 _ => format!("{subject} on {name} is behind"),
             },
+            Symptom::Unchecked => format!("it is unknown whether {subject} on {name} gets all rows"),
             Symptom::CommitsWouldWait => format!("a commit would wait on {name}"),
             Symptom::ForeignSender => format!("the rule on {name} may count a connection that is no standby"),
             Symptom::LockWait => format!("sessions wait for a lock on {name}"),

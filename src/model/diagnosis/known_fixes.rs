@@ -50,7 +50,8 @@ impl Model<'_> {
         let (fix, inspect) = if known.remedy == Remedy::Inspect {
             (Vec::new(), commands)
         } else {
-            (commands, Vec::new())
+            let inspect = known.inspect.map(|script| ShellLine::new(&finding.node.name, script));
+            (commands, Vec::from_iter(inspect))
         };
 
         let mut explanation = pattern::fill(known.explanation, in_words).unwrap_or_default();

@@ -7,11 +7,8 @@ use crate::diagnosis::explanation::{Diagnosis, explained};
 
 /// Explains the wait of a process on this node.
 pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
-    let is_replay = wait.process == "startup";
     let (cause, text) = match wait.kind {
-        WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin if is_replay => {
-            ("recovery-conflict", describe_conflict(wait))
-        }
+        _ if wait.is_recovery_conflict() => ("recovery-conflict", describe_conflict(wait)),
         WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin => ("lock", describe_lock(node, wait)),
         WaitKind::ApplyDelay => (
             "apply-delay",
@@ -72,7 +69,7 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
     evidence.extend(wait.setting.clone());
 
     // A session on a standby can only read, so ending it discards nothing.
-    let reader = if is_replay { wait.blocker.as_ref() } else { None };
+    let reader = wait.blocker.as_ref().filter(|_| wait.is_recovery_conflict());
     let terminate = |session: &Session| format!("psql -c \"SELECT pg_terminate_backend({})\"", session.pid);
     Diagnosis {
         evidence,

@@ -78,6 +78,7 @@ impl Control {
             copied_bytes: column_value::<i64>(&row, 8)?.cast_unsigned(),
             waits: of_workers.cloned().collect(),
             publisher: None,
+            error: None,
         };
         Ok(Some(SubscriptionReading {
             progress,

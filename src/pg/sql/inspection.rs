@@ -73,7 +73,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_curre
             AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()))";
 
 /// One row for a subscription with the publications `$1` and the tables `$2`: the published tables that it lacks, its tables
-/// that exist here and aren't published, and whether anything is published. A partition counts as its ancestors do.
+/// that exist here and aren't published, and whether any table is published, or will be once it is created. A partition counts as its ancestors do.
 ///
 /// Listing the tables locks them from PostgreSQL 16 on. So this runs only if [`PUBLICATIONS`] has seen no lock, and gives up
 /// quickly on a new one.
@@ -88,5 +88,5 @@ SELECT ARRAY(SELECT relid::regclass::text FROM published t WHERE relid NOT IN (S
     ARRAY(SELECT relid::regclass::text FROM subscribed t WHERE relid NOT IN (SELECT relid FROM published)
         AND NOT EXISTS (SELECT FROM pg_partition_ancestors(t.relid) a WHERE a.relid IN (SELECT relid FROM published))
         AND NOT EXISTS (SELECT FROM published p, pg_partition_ancestors(p.relid) a WHERE a.relid = t.relid)),
-    EXISTS (SELECT FROM published)
+    EXISTS (SELECT FROM published) OR EXISTS (SELECT FROM pg_publication WHERE puballtables AND pubname = ANY ($1::text[]))
 WHERE set_config('lock_timeout', '100ms', true) IS NOT NULL";

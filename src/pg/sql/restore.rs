@@ -39,9 +39,6 @@ ORDER BY 1";
 pub const OTHER_DATABASES: &str =
     "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database()";
 
-/// The writers' table, as [`LOCKED_TABLES`] names it.
-pub const WRITES_TABLE: &str = "replab.writes";
-
 /// Returns the LSN of the new point (manual, "Backup Control Functions").
 pub fn create_restore_point(name: &str) -> String {
     format!("SELECT pg_create_restore_point({})", literal(name))

@@ -419,12 +419,17 @@ fn store_is_full_at_its_limit_and_below_the_disk_floor() {
         "{effects:?}"
     );
     assert!(lab.header_text().contains("the archive is full"));
+    lab.settle();
     lab.command("archive limit 1GB");
     assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(false)));
+    lab.settle();
     lab.msg(Msg::Observed(Observation::Disk(Some(MB))));
     assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(true)));
     lab.settle();
-    assert!(lab.has(finding("p", Symptom::ArchiveFull), Tone::Warn));
+    assert_eq!(
+        lab.tones(&finding("p", Symptom::ArchiveFull)),
+        [Tone::Warn, Tone::Good, Tone::Warn]
+    );
     assert_snapshot!(journals());
 }
 

@@ -96,8 +96,8 @@ pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps:
         let inspected = harness
             .try_command(&format!("shell {} {}", line.node, line.script))
             .await;
-        // `pg_controldata` fails on some of the damaged data directories, and `psql` needs the password file too.
-        let may_fail = diagnosis.state == "down" || cause == "no-password";
+        // `pg_controldata` fails on some of the damaged data directories.
+        let may_fail = diagnosis.state == "down";
         assert!(inspected.is_ok() || may_fail, "{line}: {inspected:?}");
     }
 
@@ -159,7 +159,7 @@ async fn assert_replays(harness: &mut Harness, standby: &str, upstream: &str) {
 }
 
 /// Checks with plain SQL that a node does its job. A subscriber must get a new row with the id `marker`.
-async fn assert_works(harness: &mut Harness, node: &str, marker: u32) {
+pub(super) async fn assert_works(harness: &mut Harness, node: &str, marker: u32) {
     match node {
         "p" => {
             let waiting = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'";

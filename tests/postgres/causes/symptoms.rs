@@ -1,16 +1,17 @@
 //! Faults that log no error, or not where the symptom is. The lab must find each by its symptom, and name its cause.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use replab_model::Lab;
 use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::journal::Tone;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::symptom::Symptom;
 
 use super::known_errors::WRITE_WAL;
-use super::steps::{Step, append, check, play, reload, run, steps, subscribe, type_in};
+use super::steps::{Step, append, assert_works, check, play, reload, run, steps, subscribe, type_in};
 use super::{findings, until_cause, until_healthy};
 use crate::support::harness::Harness;
 use crate::support::journal::{HasJournal as _, finding};
@@ -72,6 +73,7 @@ fn subscribe_and_add_table() -> Vec<Step> {
     subscribe(tags, tags)
 }
 
+const LOCK_NOTES: &str = "psql shop -c \"BEGIN; LOCK notes; SELECT pg_sleep(600)\"";
 const REFRESH: &str = "shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'";
 
 /// Declares a test for each case: the node, its state and its cause. `cargo test` runs those before the `;;`.
@@ -134,20 +136,18 @@ cases! {
         "SELECT",
         "BEGIN; CREATE TABLE tags (id int); DROP PUBLICATION pub; CREATE PUBLICATION pub; COMMIT",
     );
-    publication_has_no_tables: ("x", Symptom::LacksTables, "publication-empty"), steps([
-        subscribe("SELECT", "CREATE PUBLICATION nothing"),
-        run(&["shell x psql -c 'ALTER SUBSCRIPTION sub SET PUBLICATION nothing'"]),
+    publishers_database_is_closed_to_the_lab: ("x", Symptom::Unchecked, "catalogs-unreadable"),
+        steps([subscribe("SELECT", "SELECT"), run(&["sql p ALTER DATABASE shop ALLOW_CONNECTIONS false"])]);
+    lock_on_the_publisher_hides_its_tables: ("x", Symptom::Unchecked, "catalogs-unreadable"),
+        steps([subscribe("SELECT", "SELECT"), in_background("p", LOCK_NOTES)]);
+    lock_that_no_write_needs_is_only_a_warning: ("p", Symptom::LockWait, "lock"), steps([
+        run(&["sql p:tuning BEGIN; ANALYZE replab.writes"]),
+        in_background("p", "psql -c \"VACUUM replab.writes\""),
     ]);
     standbys_follow_each_other: ("s1", Symptom::NotConnected, "standbys-in-a-circle"), steps([
         run(&["follow s2 s1", "pause", "sql p CHECKPOINT"]),
         reload("s1", "primary_slot_name = ''"),
         reload("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl application_name=s1'"),
-    ]);
-    prepared_transaction_holds_a_lock: ("p", Symptom::CommitsWait, "prepared-transaction"), steps([
-        append("s1", "max_prepared_transactions = 2", "pg_ctl restart"),
-        append("s2", "max_prepared_transactions = 2", "pg_ctl restart"),
-        append("p", "max_prepared_transactions = 2", "pg_ctl restart"),
-        run(&["shell p psql -c \"BEGIN; LOCK replab.writes IN EXCLUSIVE MODE; PREPARE TRANSACTION 'forgotten'\""]),
     ]);
     forgotten_logical_slot_holds_back_only_the_catalogs: ("p", Symptom::HoldsVacuum, "slot-inactive"),
         run(&["sql p SELECT pg_create_logical_replication_slot('old_feed', 'pgoutput')", USE_TRANSACTION_IDS]);
@@ -175,6 +175,128 @@ everywhere! { WriterPlan::default();
     advice_for_a_first_copy_works_under_a_foreign_key
     rejoin_counts_the_rows_of_a_standby_that_never_opens_again
     old_apply_error_does_not_explain_a_lock
+    prepared_transaction_holds_a_lock
+    publication_has_no_tables
+    missing_table_stays_a_problem_during_a_lock
+    conflict_names_no_session_if_several_databases_have_readers
+    slow_archive_command_is_not_called_hanging
+    shutdown_with_a_failing_archiver_ends
+}
+
+async fn prepared_transaction_holds_a_lock(mut harness: Harness) {
+    let prepare = steps([
+        append("s1", "max_prepared_transactions = 2", "pg_ctl restart"),
+        append("s2", "max_prepared_transactions = 2", "pg_ctl restart"),
+        append("p", "max_prepared_transactions = 2", "pg_ctl restart"),
+        run(&["shell p psql -c \"BEGIN; LOCK replab.writes IN EXCLUSIVE MODE; PREPARE TRANSACTION 'forgotten'\""]),
+    ]);
+    let diagnosis = check(&mut harness, "prepared-transaction", "p", prepare).await;
+    assert_eq!(diagnosis.state, Symptom::CommitsWait.word());
+
+    harness.psql("p", "COMMIT PREPARED 'forgotten'").await;
+    assert_works(&mut harness, "p", 0).await;
+    until_healthy(&mut harness, "p").await;
+    harness.close().await;
+}
+
+async fn publication_has_no_tables(mut harness: Harness) {
+    let subscribe_to_nothing = steps([
+        subscribe("TRUNCATE notes", "CREATE PUBLICATION nothing"),
+        run(&["shell x psql -c 'ALTER SUBSCRIPTION sub SET PUBLICATION nothing'"]),
+    ]);
+    let diagnosis = check(&mut harness, "publication-empty", "x", subscribe_to_nothing).await;
+    assert_eq!(diagnosis.state, Symptom::LacksTables.word());
+
+    let advised = run(&[
+        "shell p psql shop -c 'ALTER PUBLICATION nothing ADD TABLE notes'",
+        REFRESH,
+    ]);
+    play(&mut harness, advised).await;
+    assert_works(&mut harness, "x", 98).await;
+    until_healthy(&mut harness, "x").await;
+    harness.close().await;
+}
+
+/// The causes that a node has at any time until a query on p gives `t`.
+async fn causes_until(harness: &mut Harness, node: &str, query: &str) -> BTreeSet<Vec<String>> {
+    let mut seen = BTreeSet::new();
+    while harness.psql("p", query).await != "t" {
+        let next = harness.model().shared.now.plus_ms(250);
+        harness
+            .until_true("the next check", |model| model.shared.now >= next)
+            .await;
+        let found = findings(&harness.session.lab, node);
+        seen.insert(found.into_iter().map(|found| found.cause).collect());
+    }
+    seen
+}
+
+async fn missing_table_stays_a_problem_during_a_lock(mut harness: Harness) {
+    let cause = "subscription-not-refreshed";
+    check(&mut harness, cause, "x", subscribe_and_add_table()).await;
+    play(&mut harness, in_background("p", LOCK_NOTES)).await;
+
+    let has_lasted = "SELECT bool_or(xact_start < now() - interval '12 s') FROM pg_stat_activity";
+    let seen = causes_until(&mut harness, "x", has_lasted).await;
+    assert!(seen.contains(&vec![cause.to_owned()]), "{seen:?}");
+    // On a busy machine x may also miss a sample, which hides its other findings.
+    let is_lost = |causes: &Vec<String>| causes.is_empty() || causes == &["catalogs-unreadable"];
+    assert!(!seen.iter().any(is_lost), "{seen:?}");
+    harness.close().await;
+}
+
+/// Nothing shows which database a conflict with a snapshot concerns, so a fix might end the wrong session.
+async fn conflict_names_no_session_if_several_databases_have_readers(mut harness: Harness) {
+    let reader = "psql postgres -c \"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(600)\"";
+    let provoke = steps([
+        in_background("s1", reader),
+        vec![Step::UntilTrue(
+            "s1",
+            "SELECT bool_or(wait_event = 'PgSleep') FROM pg_stat_activity",
+        )],
+        conflict(
+            "REPEATABLE READ",
+            &["sql p UPDATE public.stock SET n = n + 1", "sql p VACUUM public.stock"],
+        ),
+    ]);
+    let diagnosis = check(&mut harness, "recovery-conflict", "s1", provoke).await;
+    assert_eq!(diagnosis.fix, []);
+    harness.close().await;
+}
+
+/// Each inspection finds the archiver waiting for its command.
+async fn slow_archive_command_is_not_called_hanging(mut harness: Harness) {
+    let switch = "sql p SELECT pg_logical_emit_message(true, 'test', ''), pg_switch_wal()";
+    let provoke = steps([
+        run(&["archive on", "restart p"]),
+        reload("p", "archive_command = 'sleep 1; cp %p $ARCHIVE/%f'"),
+        run(&[switch; 12]),
+    ]);
+    play(&mut harness, provoke).await;
+
+    let is_done = "SELECT count(*) = 0 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'";
+    let seen = causes_until(&mut harness, "p", is_done).await;
+    assert!(
+        !seen.is_empty() && !seen.iter().flatten().any(|cause| cause == "archive-command-hangs"),
+        "{seen:?}"
+    );
+    harness.close().await;
+}
+
+/// Unlike a hanging command, a failing one is only tried three more times.
+async fn shutdown_with_a_failing_archiver_ends(mut harness: Harness) {
+    let fail = steps([
+        run(&["archive on", "restart p"]),
+        reload("p", "archive_command = 'false'"),
+        run(&[WRITE_WAL]),
+        vec![Step::Until("p", "archive-command-fails")],
+    ]);
+    play(&mut harness, fail).await;
+
+    harness.command("switchover s1").await;
+    assert_eq!(harness.psql("s1", IN_RECOVERY).await, "f");
+    assert_eq!(harness.session.lab.tones(&EntryKind::RiskyRoleChange), [Tone::Warn]);
+    harness.close().await;
 }
 
 async fn switchover_is_refused_while_the_archiver_hangs(mut harness: Harness) {
@@ -380,6 +502,31 @@ async fn faults_of_planned_subscriptions() {
     harness.psql("a", "DROP SUBSCRIPTION b_to_a").await;
     until_cause(harness, "a", "subscription-dropped").await;
     lab.close().await;
+}
+
+/// A parallel apply worker waits for a lock until the publisher's transaction continues, which is no fault.
+#[lab_test(multi_thread)]
+#[ignore = "long: the extended suite runs it"]
+async fn open_transaction_that_is_applied_in_parallel_is_no_problem() {
+    let Some(mut harness) = two_primaries().await else {
+        return;
+    };
+    harness.command("ddl CREATE TABLE big (id int PRIMARY KEY)").await;
+    harness
+        .psql("b", "ALTER SUBSCRIPTION a_to_b SET (streaming = parallel)")
+        .await;
+    let provoke = run(&[
+        "sql a ALTER SYSTEM SET logical_decoding_work_mem = '64kB'",
+        "sql a SELECT pg_reload_conf()",
+        "sql a:import BEGIN; INSERT INTO public.big SELECT generate_series(1, 20000)",
+    ]);
+    play(&mut harness, provoke).await;
+
+    let has_waited =
+        "SELECT bool_or(waitstart < now() - interval '10 s') FROM pg_locks WHERE locktype = 'applytransaction'";
+    harness.until_psql("b", has_waited, "t").await;
+    assert_eq!(findings(&harness.session.lab, "b"), []);
+    harness.close().await;
 }
 
 /// The fault of incident 47.

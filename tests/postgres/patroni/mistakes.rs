@@ -27,6 +27,7 @@ on_both_versions! {
     stopped_synchronous_standby_is_offered_first: 1,
     stopped_member_of_a_quorum_is_offered_first: 1,
     loss_after_a_manual_failover_is_put_down_to_that: 1,
+    standby_outside_the_quorum_wins_only_a_manual_failover: 1,
     failing_copy_is_quoted: 1,
     empty_data_directories_are_named: 1,
     slot_that_patroni_has_dropped_is_named: 1,
@@ -339,6 +340,24 @@ async fn loss_after_a_manual_failover_is_put_down_to_that(lab: &mut Harness) {
 
     assert!(count_lost_soundly(lab).await >= 30);
     assert_eq!(lab.model().verification.as_ref().unwrap().uncovered.len(), 1);
+}
+
+async fn standby_outside_the_quorum_wins_only_a_manual_failover(lab: &mut Harness) {
+    set_tag(lab, "s2", "nosync").await;
+    lab.command("sync any 1 (s1, s2)").await;
+    let is_recorded = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    lab.until_true("s1 to be the quorum in etcd", is_recorded).await;
+
+    lab.command("refuse p s2").await;
+    until_writes(lab, 40).await;
+    run_all(lab, &["patroni kill p", "kill s1"]).await;
+    until_cause(lab, "p", "no-candidate").await;
+
+    run_all(lab, &["kill p", "lease skip", "heal p s2"]).await;
+    until_cause(lab, "s2", "patroni-not-synchronous").await;
+    shell(lab, "s2", "patronictl failover --candidate s2 --force").await;
+    until(lab, "clients_at = s2").await;
+    assert!(count_lost_soundly(lab).await >= 30);
 }
 
 async fn failing_copy_is_quoted(lab: &mut Harness) {

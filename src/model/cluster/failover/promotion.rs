@@ -7,6 +7,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::Role;
+use crate::cluster::patroni::handovers::take_was_forced;
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
@@ -100,11 +101,7 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
 /// ones. What Patroni promises in a synchronous mode, only a manual failover to another standby voids.
 fn carry_over_guarantees(model: &mut ModelMut, name: &NodeName, mut loss_risk: Option<String>) {
     let is_covered = model.rule_coverage.take_election_coverage();
-    let was_forced = model
-        .patroni
-        .as_mut()
-        .is_some_and(|patroni| patroni.leadership.take_was_forced(name));
-    if model.has_synchronous_patroni() && was_forced {
+    if take_was_forced(model, name) {
         loss_risk = Some(format!(
             "a manual failover promoted {name}, which was no synchronous standby"
         ));

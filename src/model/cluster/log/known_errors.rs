@@ -69,6 +69,8 @@ pub struct KnownError {
     pub explanation: &'static str,
     pub remedy: Remedy,
     pub commands: &'static [(Shell, &'static str)],
+    /// What shows the evidence on the node, if the command for its symptom doesn't.
+    pub inspect: Option<&'static str>,
     /// The lab's own command that fixes it.
     pub lab_command: Option<&'static str>,
     /// The row that counts instead if the node isn't a standby or a primary of the cluster, but is being restored.

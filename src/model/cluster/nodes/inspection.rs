@@ -24,11 +24,13 @@ pub struct Inspection {
 }
 
 impl Inspection {
-    /// Takes over the comparisons of tables that a lock has prevented this time.
+    /// Where a lock has prevented the comparison of tables, takes over the last one if that found a fault. One that found
+    /// none may be outdated by now.
     pub(crate) fn keep_table_comparisons(&mut self, previous: &Self) {
         for subscription in &mut self.subscriptions {
             let earlier = previous.subscription(&subscription.name, &subscription.database);
             let tables = earlier.and_then(|earlier| earlier.publisher.as_ref()?.tables.clone());
+            let tables = tables.filter(|tables| *tables != TableComparison::default());
             if let Some(publisher) = &mut subscription.publisher {
                 publisher.tables = publisher.tables.take().or(tables);
             }
@@ -56,6 +58,17 @@ pub struct Wait {
     pub blocker: Option<Session>,
     /// The setting that decides how long it waits, as in a configuration file.
     pub setting: Option<String>,
+}
+
+impl Wait {
+    /// Whether replay waits for a session on the standby.
+    pub fn is_recovery_conflict(&self) -> bool {
+        self.process == "startup"
+            && matches!(
+                self.kind,
+                WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin
+            )
+    }
 }
 
 /// What a process waits for (manual, "Wait Event Types").
@@ -156,6 +169,9 @@ pub struct SubscriptionProgress {
     pub waits: Vec<Wait>,
     /// None if the publisher is no node of the lab, or doesn't answer.
     pub publisher: Option<PublisherState>,
+    /// Why it couldn't be read on its own server or on its publisher.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// A subscription, as its publisher sees it.

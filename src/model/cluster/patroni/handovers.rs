@@ -23,22 +23,21 @@ pub(crate) struct Leadership {
     pub is_skipped: bool,
     /// From the end of a lease until the next holder is the primary.
     pub pending: Option<Handover>,
-    /// The only nodes that Patroni itself would promote, when the last lease ended. Empty if any standby may win.
+    /// The synchronous standbys when the last lease ended.
     #[serde(default)]
     candidates: Vec<NodeName>,
 }
 
-impl Leadership {
-    /// Whether, in a synchronous mode, only a manual failover can have promoted this node. It is asked once for each
-    /// promotion.
-    pub fn take_was_forced(&mut self, promoted: &NodeName) -> bool {
-        let candidates = std::mem::take(&mut self.candidates);
-        let is_new_leader = self
-            .pending
-            .as_ref()
-            .is_some_and(|handover| handover.old.as_ref() != Some(promoted));
-        is_new_leader && !candidates.is_empty() && !candidates.contains(promoted)
-    }
+/// Whether, in a synchronous mode, only a manual failover can have promoted this node. It is asked once for each
+/// promotion.
+pub(crate) fn take_was_forced(model: &mut ModelMut, promoted: &NodeName) -> bool {
+    let Some(patroni) = &mut model.patroni else {
+        return false;
+    };
+    let candidates = std::mem::take(&mut patroni.leadership.candidates);
+    let pending = patroni.leadership.pending.as_ref();
+    let is_new_leader = pending.is_some_and(|handover| handover.old.as_ref() != Some(promoted));
+    is_new_leader && !candidates.is_empty() && !model.patroni_may_elect(promoted, &candidates)
 }
 
 /// Follows the keys, which have replaced `previous`.
@@ -53,11 +52,7 @@ pub(super) fn follow_leader_key(model: &mut ModelMut, previous: &EtcdKeys) {
     let holder = |keys: &EtcdKeys| keys.lease.as_ref().map(|lease| lease.holder.clone());
     if holder(previous) != holder(&keys) {
         if let Some(lease) = &previous.lease {
-            let candidates = if keys.config.elects_only_synchronous() {
-                [&previous.sync_standbys[..], &keys.sync_standbys].concat()
-            } else {
-                Vec::new()
-            };
+            let candidates = [&previous.sync_standbys[..], &keys.sync_standbys].concat();
             on_lease_ended(model, lease, candidates);
         }
         if let Some(lease) = &keys.lease {

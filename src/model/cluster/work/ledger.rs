@@ -11,6 +11,9 @@ use crate::cluster::work::acked_wal::AckedWal;
 use crate::vocabulary::ranges::Ranges;
 use crate::vocabulary::text::joined;
 
+/// The table that the clients write to.
+pub const WRITES_TABLE: &str = "replab.writes";
+
 /// What the client learned of one write. Never decided by time; see `docs/decisions/05-durability-guarantees.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Ack {

@@ -6,6 +6,7 @@ use crate::cluster::nodes::sample::{LockWait, SenderRow};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::replication::wal_senders::streams;
 use crate::cluster::symptom::Symptom;
+use crate::cluster::work::ledger::WRITES_TABLE;
 use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::{format_delay, format_elapsed};
@@ -19,8 +20,6 @@ const STUCK_COMMIT_MS: u64 = 3_000;
 const HELD_COMMIT_MS: u64 = 1_000;
 /// The same for a write that waits for something else. On a busy machine a flush may take seconds.
 const STUCK_WRITE_MS: u64 = 5_000;
-
-const WRITES_TABLE: &str = "replab.writes";
 
 /// Clients get errors for a moment whenever their server changes.
 const FAILING_WRITES_MS: u64 = 500;
@@ -68,9 +67,10 @@ impl<'a> Model<'a> {
         if !is_waiting {
             let write_ms = self.longest_write_ms(node);
             // A client that prepares its statements waits for that lock before it has sent any write.
-            let holds_up_clients = |lock: &LockWait| {
-                write_ms >= Some(HELD_COMMIT_MS) || (lock.table == WRITES_TABLE && self.writer.writes_to(&node.name))
-            };
+            let writer = &self.writer;
+            let is_starved = writer.writes_to(&node.name) && !writer.plan.paused && writer.pulse.commits == 0;
+            let holds_up_clients =
+                |lock: &LockWait| write_ms >= Some(HELD_COMMIT_MS) || (lock.table == WRITES_TABLE && is_starved);
             match &node.progress.lock_wait {
                 Some(lock) if holds_up_clients(lock) => return Some((Symptom::CommitsWait, Cause::Lock(lock))),
                 None if write_ms >= Some(STUCK_WRITE_MS + round_trip_ms) => {

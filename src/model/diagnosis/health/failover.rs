@@ -97,7 +97,7 @@ impl<'a> Model<'a> {
             Some("has the tag nofailover")
         } else if status.has_watchdog_failed {
             Some("requires a watchdog that it can't use")
-        } else if config.elects_only_synchronous() && !patroni.keys.sync_standbys.contains(&standby.name) {
+        } else if !self.patroni_may_elect(&standby.name, &patroni.keys.sync_standbys) {
             Some("is no synchronous standby")
         } else if lags {
             Some("is more than maximum_lag_on_failover behind")

@@ -135,7 +135,12 @@ impl<'a> Model<'a> {
         let (symptom, cause) = match self.worker_problem(node, row, publisher) {
             Some((symptom, Cause::Unknown)) => (symptom, self.why_nothing_arrives(node, row).unwrap_or(Cause::Unknown)),
             Some(problem) => return Some(problem),
-            None => progress_symptom(readings?)?,
+            None => match readings {
+                Some(readings) => progress_symptom(readings)?,
+                // The recordings of released versions have no inspections.
+                None if !node.was_ever_inspected() => return None,
+                None => unchecked("the lab's query of pg_stat_activity fails, or is too slow"),
+            },
         };
 
         // A slow link explains a lag, and a command explains everything.
@@ -280,9 +285,18 @@ impl<'a> Model<'a> {
             SubscriptionCause::PublicationEmpty => {
                 let text = format!(
                     "Its publications on {publisher} contain no table. Add the tables with ALTER PUBLICATION … ADD TABLE, and \
-                     then refresh the subscription."
+                     then refresh the subscription. That copies all their rows, so each table must exist on {name}, and be empty. \
+                     Before you empty one, save the rows that only {name} has."
                 );
                 with_tables(explained("publication-empty", text))
+            }
+            SubscriptionCause::Unreadable(why) => {
+                let text = "Its worker runs, but the lab can't read the catalogs at both ends. So it wouldn't notice a missing \
+                            table, or a worker that is stuck. Write a row on the publisher, and see whether it arrives.";
+                Diagnosis {
+                    evidence: vec![why.to_owned()],
+                    ..explained("catalogs-unreadable", text)
+                }
             }
         }
     }
@@ -378,7 +392,27 @@ fn progress_symptom(readings: Readings<'_>) -> Option<(Symptom, Cause<'_>)> {
 
     // While it applies one large transaction, its position stands still.
     let is_late = is_due && readings.has_received_nothing();
-    (overdue_bytes >= LARGE_GAP_BYTES || is_late).then_some((Symptom::Behind, Cause::Unknown))
+    if overdue_bytes >= LARGE_GAP_BYTES || is_late {
+        return Some((Symptom::Behind, Cause::Unknown));
+    }
+
+    why_unreadable(readings.last).map(unchecked)
+}
+
+fn unchecked(why: &str) -> (Symptom, Cause<'_>) {
+    (
+        Symptom::Unchecked,
+        Cause::Subscription(SubscriptionCause::Unreadable(why)),
+    )
+}
+
+/// Why a reading lacks something that the checks need.
+fn why_unreadable(reading: &SubscriptionProgress) -> Option<&str> {
+    match &reading.publisher {
+        Some(publisher) if publisher.tables.is_none() => Some("a table on its publisher is locked"),
+        Some(_) => None,
+        None => reading.error.as_deref(),
+    }
 }
 
 /// Why a subscription doesn't get tables that it is meant to.

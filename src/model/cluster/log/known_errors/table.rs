@@ -18,6 +18,7 @@ const STREAMING: KnownError = KnownError {
     remedy: Remedy::Other,
     commands: &[],
     lab_command: None,
+    inspect: None,
     in_a_restore: None,
 };
 const RUNNING: KnownError = KnownError {
@@ -139,6 +140,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{upstream} asks for a password, and {node} has none for this user. A password file is ignored unless its mode is 0600.",
         remedy: Remedy::Repoint,
         commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
+        inspect: Some("ls -lA ~ | grep pgpass || echo no password file"),
         lab_command: FOLLOW,
         ..STREAMING
     },
