@@ -64,9 +64,11 @@ fn exit_code_on_signal() -> impl Future<Output = u8> + Send {
     }
 }
 
-/// The result of `work`, or an [`EarlyExit`] if `shutdown` comes first.
+/// The result of `work`, or an [`EarlyExit`] if `shutdown` comes first. If both are ready, the result counts, because it
+/// may own a network or a container that the caller must remove.
 pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
     tokio::select! {
+        biased;
         done = work => done,
         code = shutdown => Err(EarlyExit(code).into()),
     }
@@ -103,6 +105,14 @@ mod tests {
     use std::future::ready;
 
     use super::*;
+
+    #[tokio::test]
+    async fn finished_work_is_not_dropped_by_a_signal() {
+        for _ in 0..32 {
+            let mut shutdown: ShutdownSignal = Box::pin(ready(exit::INTERRUPTED));
+            assert_eq!(run_until_shutdown(ready(Ok(7)), &mut shutdown).await.unwrap(), 7);
+        }
+    }
 
     /// A hung probe blocks only until a second signal or the timeout.
     #[tokio::test(start_paused = true)]

@@ -377,7 +377,8 @@ fn aborted_first_start_does_not_block_the_next() {
         kill_process(Pid::from_child(running.child()), signal).unwrap();
         let (ended, out, err) = running.wait();
         assert_eq!(ended, code, "{out}{err}");
-        assert_eq!(block_on(created_by(pid)).is_empty(), code.is_some(), "{out}{err}");
+        let left = block_on(created_by(pid));
+        assert_eq!(left.is_empty(), code.is_some(), "{signal:?} left {left:?}\n{out}{err}");
         aborted.extend(env.labs_of(pid));
     }
 
