@@ -14,6 +14,10 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// other tests.
 const MANUAL_ONLY: [&str; 3] = ["e2e::screenshots::", "mismatches::hunt", "runner::"];
 
+/// Parts of the names of tests that fail beside others. Lesson 69 allows ten seconds for a restart, and two browsers
+/// with a class behind them need both cores of a small machine.
+const ALONE: [&str; 3] = ["69-restart-all-nodes", "::lesson_69::", "::two_students_play_"];
+
 #[derive(clap::Args)]
 pub struct SuiteOptions {
     /// Runs the extended suite.
@@ -66,6 +70,11 @@ pub fn select(mut tests: Vec<Test>, options: &SuiteOptions) -> Vec<Test> {
 /// Whether an ignored test runs only when it is asked for by name.
 pub fn is_manual(test: &str) -> bool {
     MANUAL_ONLY.iter().any(|prefix| test.starts_with(prefix))
+}
+
+/// Whether no other test may run at the same time.
+pub fn runs_alone(test: &str) -> bool {
+    ALONE.iter().any(|part| test.contains(part))
 }
 
 /// Whether the run should regenerate the recordings and docs/faults.md.

@@ -14,7 +14,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -250,6 +250,8 @@ struct Run {
     skipped: Mutex<BTreeMap<String, usize>>,
     /// How long each test took that passed.
     durations: Mutex<Durations>,
+    /// Running tests share it, except those that must run alone.
+    machine: RwLock<()>,
 }
 
 impl Run {
@@ -275,10 +277,14 @@ impl Run {
             drops_root: is_root && options.suite.extended && !extended::is_blessing(),
             skipped: Mutex::default(),
             durations: Mutex::default(),
+            machine: RwLock::default(),
         }
     }
 
     fn run(&self, test: &Test) -> Result<Completion, Failed> {
+        let is_alone = extended::runs_alone(&test.name);
+        let _exclusive = is_alone.then(|| self.machine.write());
+        let _shared = (!is_alone).then(|| self.machine.read());
         if stop::is_requested() {
             return Ok(Completion::ignored_with("interrupted"));
         }

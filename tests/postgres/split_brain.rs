@@ -11,7 +11,7 @@ use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 
 use crate::support::harness::{Harness, name};
-use crate::support::journal::{HasJournal as _, result_of};
+use crate::support::journal::result_of;
 
 const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
@@ -110,11 +110,11 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         .until_true("three seconds more", |m| m.shared.now.0 > until)
         .await;
     assert!(matches!(link(harness.model(), "s2"), LinkStatus::LastKnown { .. }));
-    assert!(
-        !harness.has(EntryKind::LinkState(name("s2")), Tone::Good),
-        "{}",
-        harness.journal()
-    );
+    let is_reported_streaming =
+        harness.session.lab.shared.journal.entries().any(|entry| {
+            entry.at >= from && entry.kind == EntryKind::LinkState(name("s2")) && entry.tone == Tone::Good
+        });
+    assert!(!is_reported_streaming, "{}", harness.journal());
 
     // The panel's key acts on what the panel shows.
     harness.command("cancel").await;

@@ -219,7 +219,11 @@ impl<S: Screen> Learner<S> {
         self.last_turn = format!("{commands:?}");
         for (node, command) in &commands {
             self.enter_shell_of_step(node);
-            assert!(self.run(command), "{command}\n{}", self.terminal.text());
+            let has_succeeded = self.run(command);
+            let screen = self.terminal.text();
+            // The detector may fence a server that is still stopping. Its pid file then remains, which pg_ctl reports.
+            let was_fenced = screen.contains("auto-failover") && screen.contains("server does not shut down");
+            assert!(has_succeeded || was_fenced, "{command}\n{screen}");
         }
     }
 

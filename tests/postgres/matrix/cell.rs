@@ -123,6 +123,14 @@ impl CellRun {
         self.inject(&mut harness).await;
         let symptom = self.watch(&mut harness).await;
 
+        let is_reported = |m: Model| {
+            let entries = entries_since(m, began);
+            self.row
+                .reports
+                .iter()
+                .all(|wanted| entries.iter().any(|entry| wanted.matches(entry)))
+        };
+        harness.until_true("the reports of the fault", is_reported).await;
         let messages = entries_since(harness.model(), began);
         self.recover(&mut harness).await;
         if mode.has_masters() {
@@ -159,8 +167,7 @@ impl CellRun {
             Injection::Commands(commands) => commands,
             Injection::Backend | Injection::Slot | Injection::Engine => &[],
         };
-        let results = commands.iter().map(|command| Entry::ResultOf(command));
-        for wanted in results.chain(self.row.reports.iter().copied()) {
+        for wanted in commands.iter().map(|command| Entry::ResultOf(command)) {
             assert!(
                 cell.messages.iter().any(|entry| wanted.matches(entry)),
                 "{}, {}: {wanted:?} isn't reported: {:#?}",

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use super::{Test, all_tests};
+use crate::extended::runs_alone;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/postgres/durations.txt");
 /// The order of shorter tests doesn't matter, so the file leaves them out.
@@ -23,9 +24,16 @@ pub fn load() -> Durations {
     durations
 }
 
+/// Those that run alone come last, so that they hold up no others.
 pub fn sort_longest_first(tests: &mut [Test]) {
     let durations = load();
-    tests.sort_by_cached_key(|test| (Reverse(durations.get(&test.name)), test.name.clone()));
+    tests.sort_by_cached_key(|test| {
+        (
+            runs_alone(&test.name),
+            Reverse(durations.get(&test.name)),
+            test.name.clone(),
+        )
+    });
 }
 
 /// Updates the file, and drops the tests that no longer exist.

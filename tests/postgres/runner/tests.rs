@@ -9,6 +9,7 @@ use rustix::process::{Signal, getppid, kill_process};
 use tokio::runtime::Handle;
 
 use super::durations;
+use crate::extended::runs_alone;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::skip::{SUMMARY, skip};
 
@@ -167,7 +168,13 @@ fn extended_suite_has_the_long_tests_and_starts_with_the_longest() {
 
     let durations = durations::load();
     assert!(durations.contains_key(&names[0]));
-    assert!(names.iter().rev().is_sorted_by_key(|name| durations.get(name)));
+    assert!(runs_alone(names.last().unwrap()));
+    assert!(
+        names
+            .iter()
+            .rev()
+            .is_sorted_by_key(|name| (!runs_alone(name), durations.get(name)))
+    );
 
     let repeat = "links::traffic_is_counted::in_docker_17".to_owned();
     assert!(list_extended(&["--all-combinations"]).contains(&repeat));
