@@ -10,14 +10,14 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
 
 use crate::support::harness::Harness;
+use crate::support::images::engine_or_skip;
 use crate::support::patroni::INSTALLED;
 
 const DURATION: Duration = Duration::from_mins(10);
 
 /// Each finding that the lab has within [`DURATION`] of being healthy, and at how many of its checks.
-async fn findings_of(lab: Option<Harness>) -> BTreeMap<String, u32> {
+async fn findings_of(mut harness: Harness) -> BTreeMap<String, u32> {
     let mut seen = BTreeMap::new();
-    let Some(mut harness) = lab else { return seen };
     harness
         .until_lab("a healthy lab", |lab| lab.status().healthy.then_some(()))
         .await;
@@ -46,6 +46,10 @@ async fn findings_of(lab: Option<Harness>) -> BTreeMap<String, u32> {
 #[ignore = "long: the extended suite runs it"]
 async fn untouched_labs_have_no_findings_while_all_cores_are_busy() {
     static IS_OVER: AtomicBool = AtomicBool::new(false);
+    if engine_or_skip(18).await.is_none() {
+        return;
+    }
+
     let writer = WriterPlan::default;
     let with_archive = Topology::primary_with_standbys(2)
         .with_archive(ArchiveMode::On)
@@ -67,7 +71,8 @@ async fn untouched_labs_have_no_findings_while_all_cores_are_busy() {
             }
         });
     }
-    let seen = futures_util::future::join_all([standbys, primaries, patroni].map(findings_of)).await;
+    let labs = [standbys, primaries, patroni].into_iter().flatten();
+    let seen = futures_util::future::join_all(labs.map(findings_of)).await;
     IS_OVER.store(true, Ordering::Relaxed);
     assert!(seen.iter().all(BTreeMap::is_empty), "{seen:#?}");
 }
