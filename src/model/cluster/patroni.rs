@@ -364,14 +364,11 @@ impl Group {
     /// `synchronous` standbys itself, if they can confirm that it isn't behind.
     pub(crate) fn patroni_may_elect(&self, standby: &NodeName, synchronous: &[NodeName]) -> bool {
         let answers = |name: &NodeName| self.node(name).is_some_and(Node::is_responding);
-        match self
-            .patroni
-            .as_ref()
-            .map(|patroni| patroni.keys.config.synchronous_mode)
-        {
-            None | Some(SynchronousMode::Off) => true,
-            Some(SynchronousMode::On) => synchronous.contains(standby),
-            Some(SynchronousMode::Quorum) => synchronous.contains(standby) || synchronous.iter().any(answers),
+        let Some(patroni) = &self.patroni else { return true };
+        match patroni.keys.config.synchronous_mode {
+            SynchronousMode::Off => true,
+            SynchronousMode::On => synchronous.contains(standby),
+            SynchronousMode::Quorum => synchronous.contains(standby) || synchronous.iter().any(answers),
         }
     }
 

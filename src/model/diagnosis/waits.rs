@@ -69,7 +69,11 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
     evidence.extend(wait.setting.clone());
 
     // A session on a standby can only read, so ending it discards nothing.
-    let reader = wait.blocker.as_ref().filter(|_| wait.is_recovery_conflict());
+    let reader = if wait.is_recovery_conflict() {
+        wait.blocker.as_ref()
+    } else {
+        None
+    };
     let terminate = |session: &Session| format!("psql -c \"SELECT pg_terminate_backend({})\"", session.pid);
     Diagnosis {
         evidence,
