@@ -25,7 +25,7 @@ use replab_pg::versions;
 use replab_relay::helper;
 use replab_report::Report;
 use replab_runtime::AnyRuntime;
-use replab_scenario::LoadError;
+use replab_scenario::{Edition, LoadError};
 use replab_ui::input::keys::{self, QuitMode};
 use replab_ui::start_menu::MenuTarget;
 use session::LabSession;
@@ -148,6 +148,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Play {
             lesson,
             solution,
+            seed,
             headless,
             reports,
             keep,
@@ -159,7 +160,16 @@ async fn run(cli: Cli) -> Result<u8> {
                 ..RunMode::from_args(common, headless)
             };
             let lesson = common.open_course()?.resolve(&lesson)?;
-            cmd::homework::play(common, &lesson, solution, &mode, homework).await
+            let mut edition = Edition {
+                solution,
+                ..Edition::default()
+            };
+            if let Some(seed) = seed {
+                edition.seed = seed;
+            } else if !mode.headless {
+                edition.seed = lab_spec::draw_seed(common, &lesson)?;
+            }
+            cmd::homework::play(common, &lesson, edition, &mode, homework).await
         }
         CliCommand::Class {
             lessons,
@@ -226,6 +236,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
         CliCommand::New { file } => cmd::new::run(common, &file),
         CliCommand::Check { files } => check::run(common, &files),
+        CliCommand::Checklist { sql } => cmd::checklist::run(sql),
         CliCommand::Schema => print::print_json(&replab_scenario::lesson_json_schema()).map(|()| exit::OK),
         CliCommand::List { recordings: true, .. } => list::list_recordings(common),
         CliCommand::List { progress, .. } => list::list_lessons(common, progress).await,

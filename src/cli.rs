@@ -57,6 +57,9 @@ pub enum CliCommand {
         /// Which solution replab plays or shows, if the exercise has several.
         #[arg(long, alias = "way", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
         solution: u32,
+        /// Which cause a drill has: the same seed gives the same one. Default: one that you haven't met; with --headless, 1.
+        #[arg(long, value_name = "N")]
+        seed: Option<u64>,
         /// Print plain lines, without the screen.
         #[arg(long)]
         headless: bool,
@@ -102,6 +105,12 @@ pub enum CliCommand {
         /// Use the recordings in this directory instead of playing: one NAME.replab for each lesson.
         #[arg(long, value_name = "DIR")]
         from: Option<PathBuf>,
+    },
+    /// Print a one-page checklist for finding a replication fault on any server.
+    Checklist {
+        /// Print its read-only SQL file for psql instead.
+        #[arg(long)]
+        sql: bool,
     },
     /// Write a lesson without its solutions and notes, for homework.
     StudentCopy(StudentCopyArgs),

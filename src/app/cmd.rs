@@ -4,6 +4,7 @@
 
 pub mod chaos;
 pub(super) mod check;
+pub(super) mod checklist;
 pub(super) mod class;
 pub(super) mod clean;
 pub(super) mod course;

@@ -9,6 +9,7 @@ use replab_model::lessons::script::Script;
 use replab_scenario::{Edition, LoadError, Scenario};
 
 use crate::app::cmd::{chaos, exam, testdb};
+use crate::app::progress;
 use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
 use crate::cli::GlobalOptions;
@@ -67,18 +68,19 @@ impl LabSpec {
         }
     }
 
+    /// A lesson for a learner.
     pub(super) fn lesson(common: &GlobalOptions, name: &str) -> Result<Self, LoadError> {
-        Self::lesson_with_solution(common, name, 1)
-    }
-
-    /// `solution` is the number of the built-in solution that a lesson uses when it plays without a learner.
-    pub(super) fn lesson_with_solution(common: &GlobalOptions, name: &str, solution: u32) -> Result<Self, LoadError> {
         let edition = Edition {
-            solution,
+            seed: draw_seed(common, name)?,
             ..Edition::default()
         };
+        Self::lesson_edition(common, name, edition)
+    }
+
+    /// A lesson with this built-in solution and this seed. Its version of PostgreSQL is chosen later.
+    pub(super) fn lesson_edition(common: &GlobalOptions, name: &str, edition: Edition) -> Result<Self, LoadError> {
         let scenario = replab_scenario::load_with(name, edition, common.consent())?;
-        if solution > scenario.solutions.max(1) {
+        if edition.solution > scenario.solutions.max(1) {
             return Err(LoadError::NoSuchSolution {
                 name: scenario.script.name,
                 solutions: scenario.solutions,
@@ -157,4 +159,16 @@ impl LabSpec {
             disk_floor: common.disk_floor,
         }
     }
+}
+
+/// A random seed for a drill, which draws a variant that the learner hasn't met if there is one.
+pub(super) fn draw_seed(common: &GlobalOptions, name: &str) -> Result<u64, LoadError> {
+    let script = replab_scenario::load_with(name, Edition::default(), common.consent())?.script;
+    let Some(drill) = &script.drill else {
+        return Ok(Edition::default().seed);
+    };
+
+    let (saved, _) = progress::saved_progress_and_warning(&common.open_course()?);
+    let new_seed = fastrand::choice(saved.seeds_of_new_variants(&script));
+    Ok(new_seed.unwrap_or_else(|| fastrand::u64(1..=drill.variants.len() as u64)))
 }

@@ -1,7 +1,7 @@
-//! The learner's progress: which lessons were completed, when, and with what score. One file for each course, written
-//! atomically. A corrupt file is kept.
+//! The learner's progress: which lessons were completed, when, and with what score; where others were left; and which
+//! causes of drills were met. One file for each course, written atomically. A corrupt file is kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -62,6 +62,12 @@ pub struct CourseProgress {
     replab_progress: u32,
     /// By name.
     pub lessons: BTreeMap<String, LessonCompletion>,
+    /// The chapter at which a lesson was left, by the lesson's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    left_at: BTreeMap<String, String>,
+    /// The variants of a drill that were played to the end, by the drill's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    variants_met: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Default for CourseProgress {
@@ -69,6 +75,8 @@ impl Default for CourseProgress {
         Self {
             replab_progress: FORMAT,
             lessons: BTreeMap::new(),
+            left_at: BTreeMap::new(),
+            variants_met: BTreeMap::new(),
         }
     }
 }
@@ -78,6 +86,28 @@ impl CourseProgress {
     pub fn of(&self, lesson: &CourseLesson) -> Option<&LessonCompletion> {
         self.lessons.get(replab_scenario::resolve_renamed_lesson(&lesson.name))
     }
+
+    /// The chapter at which this lesson was left, counted from 0, if it still has a chapter of that name.
+    pub fn chapter_to_resume(&self, script: &Script) -> Option<usize> {
+        let left_at = self.left_at.get(key_of(script))?;
+        script.chapters().position(|(_, name)| name == left_at)
+    }
+
+    /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
+    pub fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
+        let met = self.variants_met.get(key_of(script));
+        let variants = script.drill.iter().flat_map(|drill| &drill.variants);
+        (1..)
+            .zip(variants)
+            .filter(|(_, name)| !met.is_some_and(|met| met.contains(*name)))
+            .map(|(seed, _)| seed)
+            .collect()
+    }
+}
+
+/// What the file calls a lesson.
+fn key_of(script: &Script) -> &str {
+    replab_scenario::resolve_renamed_lesson(script.file_stem())
 }
 
 /// The directory of a course's progress file. For a course in a folder it depends on the title, so that the folder may
@@ -121,17 +151,14 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
         )));
     }
 
-    match serde_json::from_slice(&bytes) {
-        Ok(CourseProgress {
-            replab_progress,
-            lessons,
-        }) => {
+    match serde_json::from_slice::<CourseProgress>(&bytes) {
+        Ok(saved) => {
             let renamed = |(name, lesson): (String, LessonCompletion)| {
                 (replab_scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
             };
             let progress = CourseProgress {
-                replab_progress,
-                lessons: lessons.into_iter().map(renamed).collect(),
+                lessons: saved.lessons.into_iter().map(renamed).collect(),
+                ..saved
             };
             Ok((progress, None))
         }
@@ -157,19 +184,23 @@ fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
 
 /// Records that a lesson was just completed. Returns the warning of [`load_progress_and_warning`].
 pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
+    change_progress(dir, |progress| {
+        let lesson = progress.lessons.entry(key_of(script).to_owned()).or_default();
+        *lesson = LessonCompletion {
+            times: lesson.times.saturating_add(1),
+            ..completion_from_script(script)
+        };
+    })
+}
+
+/// Reads the file, changes it, and writes it back. Returns the warning of [`load_progress_and_warning`].
+fn change_progress(dir: &Path, change: impl FnOnce(&mut CourseProgress)) -> io::Result<Option<String>> {
     fs::create_dir_all(dir)?;
     let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
 
     let (mut progress, warning) = load_progress_and_warning(dir)?;
-    let lesson = progress
-        .lessons
-        .entry(replab_scenario::resolve_renamed_lesson(script.file_stem()).to_owned())
-        .or_default();
-    *lesson = LessonCompletion {
-        times: lesson.times.saturating_add(1),
-        ..completion_from_script(script)
-    };
+    change(&mut progress);
 
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
@@ -200,29 +231,73 @@ fn completion_from_script(script: &Script) -> LessonCompletion {
     }
 }
 
-/// Records the lesson on the screen once, when it is over.
+/// How far the lesson on the screen has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Position {
+    /// In its first chapter, or in a lesson that can't be resumed.
+    #[default]
+    Beginning,
+    Chapter(String),
+    End,
+}
+
+/// Saves the position of the lesson on the screen whenever that changes.
 #[derive(Debug, Default)]
 pub struct ProgressTracker {
-    recorded: bool,
+    saved: Position,
+    /// Whether the drill that has ended has a cause that the learner hasn't met.
+    pub has_another_cause: bool,
 }
 
 impl ProgressTracker {
-    /// Saves the completion if the lesson has just ended. Returns a warning for the user, if there is one.
-    pub fn record_if_lesson_completed(&mut self, lab: &Shared, course: &Course) -> Option<String> {
-        let over = lab.lesson().filter(|script| script.interactive && script.is_over());
-        let Some(script) = over else {
-            self.recorded = false;
-            return None;
+    /// Saves the position if it has changed. Returns a warning for the user, if there is one.
+    pub fn record_position(&mut self, lab: &Shared, course: &Course) -> Option<String> {
+        let script = lab
+            .lesson()
+            .filter(|script| script.interactive && script.jump.is_none())?;
+        let position = match script.chapter_of(script.current_index()) {
+            _ if script.is_over() && script.results.len() == script.steps.len() => Position::End,
+            Some((2.., name)) if can_be_resumed(script, course) => Position::Chapter(name.to_owned()),
+            _ => Position::Beginning,
         };
-
-        let was_recorded = std::mem::replace(&mut self.recorded, true);
-        if was_recorded || !counts_as_completed(script, course) {
+        if position == self.saved {
             return None;
         }
 
-        let recorded = progress_dir(course).and_then(|dir| record_completion(&dir, script));
+        self.saved = position;
+        let recorded = progress_dir(course).and_then(|dir| self.save(&dir, script, course));
         recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
+
+    fn save(&mut self, dir: &Path, script: &Script, course: &Course) -> io::Result<Option<String>> {
+        if script.drill.is_none() && course.lesson_of(&script.name).is_none() {
+            return Ok(None);
+        }
+
+        let name = key_of(script).to_owned();
+        let warning = change_progress(dir, |progress| {
+            progress.left_at.remove(&name);
+            match (&self.saved, &script.drill) {
+                (Position::Chapter(chapter), _) => _ = progress.left_at.insert(name, chapter.clone()),
+                (Position::End, Some(drill)) => {
+                    let met = progress.variants_met.entry(name).or_default();
+                    met.insert(drill.variant().to_owned());
+                    self.has_another_cause = !progress.seeds_of_new_variants(script).is_empty();
+                }
+                (Position::End | Position::Beginning, _) => {}
+            }
+        })?;
+
+        if self.saved == Position::End && counts_as_completed(script, course) {
+            record_completion(dir, script)?;
+        }
+        Ok(warning)
+    }
+}
+
+/// A drill draws another cause each time. In a hand-in, the questions that a jump passes would earn no points.
+pub fn can_be_resumed(script: &Script, course: &Course) -> bool {
+    course.lesson_of(&script.name).is_some() && script.drill.is_none() && script.hand_in.is_none()
 }
 
 /// Only completed lessons of the course count: none that was aborted or had chapters skipped.

@@ -6,7 +6,7 @@ use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Msg;
-use replab_model::{Lab, Stamp};
+use replab_model::{Lab, LabStage, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
@@ -15,6 +15,7 @@ use replab_ui::input::keys::{self, Intent, KeyInput, QuitMode, Seek};
 use replab_ui::next_lesson::NextLesson;
 use replab_ui::start_menu::{MenuTarget, StartIntent, StartMenu};
 use replab_ui::windows::command::CommandWindow;
+use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
 use replab_ui::windows::help::HelpWindow;
 use replab_ui::windows::share::ShareWindow;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,7 +24,7 @@ use self::idle::IdleTimer;
 use self::screen::Screen;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
-use crate::app::progress::ProgressTracker;
+use crate::app::progress::{ProgressTracker, can_be_resumed, saved_progress_and_warning};
 use crate::app::session::{LabSession, Projector};
 use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
@@ -116,9 +117,22 @@ pub async fn show_lab_until_quit(
     let mut drawn_at = Instant::now();
     let mut next_frame_at = drawn_at;
     let mut progress = ProgressTracker::default();
+    // A class follows its own plan.
+    let mut chapter_to_resume = match live.session.lab.shared.lesson() {
+        Some(script) if mode.class.is_none() && can_be_resumed(script, &course) => {
+            saved_progress_and_warning(&course).0.chapter_to_resume(script)
+        }
+        _ => None,
+    };
 
     loop {
-        if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared, &course) {
+        if let Some(chapter) = chapter_to_resume.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
+            live.screen.view.windows.push(Box::new(ConfirmWindow {
+                question: Confirmation::Resume(chapter),
+                choice: 0,
+            }));
+        }
+        if let Some(warning) = progress.record_position(&live.session.lab.shared, &course) {
             live.screen.view.show_toast(Tone::Warn, warning);
         }
 
@@ -127,8 +141,11 @@ pub async fn show_lab_until_quit(
         if Instant::now() >= next_frame_at {
             if let Some(script) = live.session.lab.shared.lesson() {
                 let planned = live.session.classroom.planned_lesson_after(script, &course);
-                live.screen.view.next_lesson =
-                    planned.unwrap_or_else(|| NextLesson::in_course(&course, script, mode.on_core_path));
+                live.screen.view.next_lesson = match planned {
+                    Some(planned) => planned,
+                    None if progress.has_another_cause => NextLesson::AnotherCause,
+                    None => NextLesson::in_course(&course, script, mode.on_core_path),
+                };
             }
             live.draw()?;
             drawn_at = Instant::now();

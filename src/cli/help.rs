@@ -30,6 +30,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ),
             ("list", &[COURSE, SELECT, &["no-fetch", "json"]]),
             ("replay", &[SCREEN, OUTPUT]),
+            ("checklist", &[]),
         ],
     ),
     (

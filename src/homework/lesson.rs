@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 
 use replab_model::Stamp;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::lessons::script::{Drill, Script, Step, StepKind};
 use replab_model::vocabulary::text::clip_chars;
 use replab_report::learner::LearnerReport;
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
@@ -21,16 +21,20 @@ pub struct TeacherLesson {
     /// The heading of its column.
     pub name: String,
     pub scenario: Scenario,
+    /// For a drill: the scenario of each variant.
+    variants: Vec<Scenario>,
     pub fingerprint: String,
 }
 
 impl TeacherLesson {
     /// Loads a lesson by number, name or path. It needs no consent, because nothing of it is run.
     pub fn load(name: &str) -> Result<Self, LoadError> {
-        let scenario = replab_scenario::load_with(name, Edition::default(), Consent::Given)?;
+        let load = |edition| replab_scenario::load_with(name, edition, Consent::Given);
+        let scenario = load(Edition::default())?;
         let fingerprint = StudentCopy::load(name, None)?.fingerprint;
         Ok(Self {
             name: scenario.script.file_stem().to_owned(),
+            variants: variant_editions(&scenario).map(load).collect::<Result<_, _>>()?,
             scenario,
             fingerprint,
         })
@@ -38,9 +42,12 @@ impl TeacherLesson {
 
     /// A built-in lesson of this release or an earlier one; None if the text isn't valid.
     pub fn built_in(name: &str, text: &str) -> Option<Self> {
+        let parse = |edition| replab_scenario::parse_with(name, text, edition, Consent::Withheld).ok();
+        let scenario = parse(Edition::default())?;
         Some(Self {
             name: name.to_owned(),
-            scenario: replab_scenario::parse(name, text).ok()?,
+            variants: variant_editions(&scenario).map(parse).collect::<Option<_>>()?,
+            scenario,
             fingerprint: StudentCopy::of_text(name, text, None).ok()?.fingerprint,
         })
     }
@@ -73,15 +80,19 @@ impl TeacherLesson {
         LearnerReport::from_script(&self.scenario.script, Stamp(0)).max_points
     }
 
-    /// The lesson's edition for the student's version of PostgreSQL.
+    /// The lesson's edition for the student's version of PostgreSQL, and for the variant that they drew.
     fn script_for(&self, played: &ReplayedHandIn) -> &Script {
-        let editions = &self.scenario.by_version;
+        let drawn = played.script.drill.as_ref().map(Drill::variant);
+        let is_drawn = |scenario: &&Scenario| scenario.script.drill.as_ref().map(Drill::variant) == drawn;
+        let scenario = self.variants.iter().find(is_drawn).unwrap_or(&self.scenario);
+
+        let editions = &scenario.by_version;
         let Some(major) = played.major else {
-            return &self.scenario.script;
+            return &scenario.script;
         };
 
         let edition = editions.range(..=major).next_back().or(editions.first_key_value());
-        edition.map_or(&self.scenario.script, |(_, script)| script)
+        edition.map_or(&scenario.script, |(_, script)| script)
     }
 
     /// Whether the hand-in was played with this lesson's cluster and writer.
@@ -139,6 +150,7 @@ impl TeacherLesson {
             script.learner.steps.insert(*ours, result);
         }
 
+        script.drill.clone_from(&played.script.drill);
         script.hand_in = Some(played.hand_in.clone());
         let hints = record.steps.values().map(|step| step.hints).sum();
         let report = LearnerReport {
@@ -156,6 +168,15 @@ impl TeacherLesson {
             .map(|what| format!("it differs from {} in {what}; {effect}", self.name));
         (report, change)
     }
+}
+
+/// An edition for each variant of a drill; none for another lesson.
+fn variant_editions(scenario: &Scenario) -> impl Iterator<Item = Edition> + use<> {
+    let count = scenario.script.drill.as_ref().map_or(0, |drill| drill.variants.len());
+    (1..=count as u64).map(|seed| Edition {
+        seed,
+        ..Edition::default()
+    })
 }
 
 fn points_of(script: &Script) -> impl Iterator<Item = Option<u32>> {

@@ -88,9 +88,10 @@ impl Inspector {
         clock.tick().await;
         loop {
             clock.tick().await;
-            let Some((inspection, lock_wait)) = self.inspect().await else {
+            let Some((mut inspection, lock_wait)) = self.inspect().await else {
                 continue;
             };
+            inspection.login_error = answer_of(self.control.check_login()).await.err();
 
             let mut observations = Vec::new();
             let is_empty = inspection == Inspection::default();

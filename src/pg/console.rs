@@ -89,6 +89,9 @@ impl QueryResponse {
     }
 }
 
+/// The message that ends a session (manual, "Message Formats").
+const TERMINATE: &[u8] = b"X\0\0\0\x04";
+
 /// A session for several texts.
 #[derive(Debug)]
 pub struct Console {
@@ -115,7 +118,15 @@ impl Control {
         limits: QueryLimits,
     ) -> Result<QueryResponse, ControlError> {
         match tokio::time::timeout(limits.time, self.open_console(rights, limits.time)).await {
-            Ok(console) => console?.run(text, limits).await,
+            Ok(console) => {
+                let mut console = console?;
+                let response = console.run(text, limits).await?;
+                // Without Terminate, the server would log each session that ends in a transaction.
+                if !response.unfinished {
+                    let _ = console.wire.send(TERMINATE).await;
+                }
+                Ok(response)
+            }
             Err(_) => Ok(QueryResponse {
                 unfinished: true,
                 ..QueryResponse::default()

@@ -29,6 +29,17 @@ pub struct LearnerReport {
     pub commands_omitted: usize,
     /// How many shells were opened. What is typed there isn't recorded.
     pub shells: usize,
+    /// None unless the lesson is a drill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<DrillReport>,
+}
+
+/// What a play of a drill has drawn.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillReport {
+    pub seed: u64,
+    /// The name of the variant.
+    pub variant: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +170,10 @@ impl LearnerReport {
             commands: learner.commands.clone(),
             commands_omitted: learner.commands_omitted,
             shells: learner.shells,
+            drill: script.drill.as_ref().map(|drill| DrillReport {
+                seed: drill.seed,
+                variant: drill.variant().to_owned(),
+            }),
         }
     }
 

@@ -36,7 +36,7 @@ pub use process::Services;
 pub use provision::{DataOrigin, Hold, Provision};
 pub use replab_pg::files::{ARCHIVE_DIR, BACKUPS_DIR, NodeFile, NodePath, SHELL_PASSFILE, TemplateSpec};
 pub use replab_pg::programs::NodeJob;
-pub use shell::{Shell, ShellInput, ShellOutput, ShellSpec};
+pub use shell::{CHECKS_SQL, Shell, ShellInput, ShellOutput, ShellSpec};
 
 /// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]

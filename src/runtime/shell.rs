@@ -10,8 +10,10 @@ use super::{NodeFile, NodePath};
 
 /// The script that starts every shell, in the node's private directory, which is the shell's home directory.
 pub(super) const SCRIPT: &str = ".shell.sh";
-/// The log of the servers that this script starts, in the same directory.
+/// The log of the node's server, in the same directory.
 pub(super) const SERVER_LOG: &str = "server.log";
+/// The read-only queries of the checklist. Each node has them as `~/checks.sql`.
+pub const CHECKS_SQL: &str = include_str!("assets/checks.sql");
 /// How many chunks may wait in each direction.
 const CAPACITY: usize = 16;
 
@@ -131,6 +133,10 @@ impl ShellEnvironment<'_> {
         );
         private_file(".shell.env", text)
     }
+}
+
+pub(super) fn checks_file() -> NodeFile {
+    private_file("checks.sql", CHECKS_SQL.to_owned())
 }
 
 fn private_file(name: &str, text: String) -> NodeFile {

@@ -70,7 +70,7 @@ run_postgres() {
   esac
   set -- "$(real postgres)" "$@"
   # Without `pg_ctl -l` the log goes to the lab alone, because the server outlives the terminal.
-  if [ -n "${REPLAB_DETACHED-}" ] && [ ! -f /dev/stdout ]; then
+  if { [ -n "${REPLAB_DETACHED-}" ] && [ ! -f /dev/stdout ]; } || [ /dev/stdout -ef "$log" ]; then
     exec "$@" >>"$log" 2>&1
   fi
   pipe=$private/.log.$$
@@ -108,16 +108,30 @@ run_edit() {
   exit 1
 }
 
-case ${0##*/} in pg_ctl | postgres | pg_rewind | psql | edit) "run_${0##*/}" "$@" ;; esac
+# An image may have no editor. `edit` then stands in for it, without options such as psql's +LINE.
+run_editor() {
+  name=$1
+  shift
+  if program=$(real "$name"); then exec "$program" "$@"; fi
+  while [ $# -gt 1 ]; do shift; done
+  run_edit "$@"
+}
+
+case ${0##*/} in
+  pg_ctl | postgres | pg_rewind | psql | edit) "run_${0##*/}" "$@" ;;
+  vi | nano) run_editor "${0##*/}" "$@" ;;
+esac
 
 umask 077
 if [ ! -x "$private/.bin/edit" ]; then
   mkdir -p "$private/.bin" && chmod 700 "$0" || exit 125
-  for name in pg_ctl postgres pg_rewind psql edit; do
+  for name in pg_ctl postgres pg_rewind psql vi nano edit; do
     ln -s ../.shell.sh "$private/.bin/$name" 2>/dev/null
   done
 fi
 export HOME="$private" PATH="$private/.bin:$programs:$PATH" PGDATA="$data" PGHOST="$host" PGPORT="$port" PGPASSFILE="$private/.pgpass"
+# For psql's \e. Debian's psql would run `sensible-editor`, which finds nothing in an image without an editor.
+export PSQL_EDITOR="${PSQL_EDITOR:-${VISUAL:-${EDITOR:-nano}}}"
 export ARCHIVE="$store/wal" BACKUPS="$store/backups"
 # A separately initialised server (`add NAME fresh`) doesn't have the lab's database.
 [ ! -e "$private/superuser" ] || export PGDATABASE=postgres

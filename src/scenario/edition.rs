@@ -1,5 +1,5 @@
 //! Chooses and orders the steps of each edition of a lesson. An edition is a version of PostgreSQL with one of the
-//! built-in solutions.
+//! built-in solutions, and in a drill with one of the variants.
 
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -8,6 +8,7 @@ use std::mem::take;
 use replab_model::POSTGRES;
 use replab_model::lessons::script::{Step, StepKind};
 
+use crate::drill::TaskAdditions;
 use crate::fields::SOLUTIONS_MAX;
 use crate::spanned::SpannedStep;
 use crate::steps::{self, Annotations, ParsedStep, STEPS_MAX};
@@ -27,6 +28,8 @@ pub struct Edition {
     pub major: u32,
     /// The number of the built-in solution, from 1.
     pub solution: u32,
+    /// What draws the variant of a drill; 1 draws the first.
+    pub seed: u64,
 }
 
 impl Default for Edition {
@@ -34,6 +37,7 @@ impl Default for Edition {
         Self {
             major: POSTGRES,
             solution: 1,
+            seed: 1,
         }
     }
 }
@@ -51,7 +55,13 @@ impl Edition {
         let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
         let solutions = once(self.solution).chain((1..=solution_total).filter(|solution| *solution != self.solution));
         solutions
-            .flat_map(|solution| majors.clone().map(move |major| Self { major, solution }))
+            .flat_map(|solution| {
+                majors.clone().map(move |major| Self {
+                    major,
+                    solution,
+                    ..self
+                })
+            })
             .collect()
     }
 }
@@ -125,21 +135,23 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
 /// Parses each step once, and gives it to the editions that have it. Returns no edition if the lesson is too long.
 pub(super) fn read_steps_per_edition(
     reader: &mut FileReader<'_>,
-    file: &TomlTable<'_>,
+    tables: &[TomlTable<'_>],
     vars: &Vars,
     editions: Vec<Edition>,
+    additions: Option<TaskAdditions>,
 ) -> Vec<(Edition, Vec<SpannedStep>)> {
     let too_many = format!("a lesson has at most {STEPS_MAX} steps");
-    if let Some(first_excess) = file.items("step").get(2 * STEPS_MAX) {
-        reader.error(first_excess.span(), too_many);
+    if let Some(first_excess) = tables.get(2 * STEPS_MAX) {
+        reader.error(first_excess.heading.clone(), too_many);
         return Vec::new();
     }
 
-    let mut sequences: Vec<_> = editions
-        .iter()
-        .map(|edition| (*edition, StepSequence::default()))
-        .collect();
-    for table in &file.tables("step") {
+    let empty_sequence = || StepSequence {
+        additions: additions.clone(),
+        ..StepSequence::default()
+    };
+    let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, empty_sequence())).collect();
+    for table in tables {
         if !editions.iter().any(|edition| edition.includes_step(table)) {
             continue;
         }
@@ -187,6 +199,8 @@ struct StepSequence {
     question: Option<usize>,
     /// The goal of a task. It comes after the built-in solution, and takes the task's hints.
     goal: Option<SpannedStep>,
+    /// In a drill: what its variant adds to the task.
+    additions: Option<TaskAdditions>,
 }
 
 impl StepSequence {
@@ -233,16 +247,31 @@ impl StepSequence {
             && let Some(mut goal) = parsed.goal
         {
             goal.step.hints = take(&mut step.hints);
+            if let Some(additions) = &self.additions {
+                goal.step.hints.extend_from_slice(&additions.hints);
+                step.hides_panels = true;
+            }
+            if step.hides_panels {
+                step.hides_journal = true;
+                goal.step.shell_only = true;
+            }
             self.goal = Some(goal);
         }
 
         self.steps.push(spanned);
     }
 
-    /// Adds the goal of the open task, if there is one.
+    /// Adds the goal of the open task, if there is one. In a drill the question about the cause follows.
     fn close_task(&mut self) {
-        if let Some(goal) = self.goal.take() {
-            self.steps.push(goal);
+        let Some(goal) = self.goal.take() else { return };
+        let span = goal.span.clone();
+        self.steps.push(goal);
+
+        if let Some(TaskAdditions { question, evidence, .. }) = self.additions.take() {
+            self.question = Some(self.steps.len());
+            self.steps.push(SpannedStep::implied_by_text(question, &span));
+            self.reveal(None);
+            self.steps.push(SpannedStep::implied_by_text(evidence, &span));
         }
     }
 

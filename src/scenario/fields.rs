@@ -160,6 +160,11 @@ pub static LESSON: TableSchema = TableSchema {
         ),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field(
+            "variant",
+            FieldKind::Tables(&VARIANT),
+            "the causes of a drill: each play draws one for the lesson's task",
+        ),
+        optional_field(
             "own_server",
             FieldKind::Texts,
             "the recipes of the cheat sheet that the lesson ends with",
@@ -179,6 +184,34 @@ pub static LESSON: TableSchema = TableSchema {
             "original_has_sql",
             FieldKind::Flag,
             "gives the learner the rights that the original does; `replab student-copy` sets it",
+        ),
+    ],
+};
+
+static VARIANT: TableSchema = TableSchema {
+    what: "a variant",
+    fields: &[
+        required_field("name", FieldKind::Text, "what reports and the progress file call it"),
+        required_field(
+            "cause",
+            FieldKind::Text,
+            "its choice in the question about the cause, in a line",
+        ),
+        required_field(
+            "explanation",
+            FieldKind::Text,
+            "how it leads to the symptom, in markdown: shown with the answer",
+        ),
+        required_field(
+            "evidence",
+            FieldKind::Text,
+            "the shortest way to find it, in markdown: shown after the answer",
+        ),
+        optional_field("hint", FieldKind::Texts, "hints that follow those of the task"),
+        optional_field(
+            "step",
+            FieldKind::Tables(&STEP),
+            "the steps that break the cluster, and those of its solutions",
         ),
     ],
 };
@@ -536,6 +569,12 @@ pub static STEP: TableSchema = TableSchema {
             "hides_journal",
             FieldKind::Flag,
             "earlier journal entries stay hidden until the goal is reached",
+        ),
+        action_specific_field(
+            &["task"],
+            "hides_panels",
+            FieldKind::Flag,
+            "like hides_journal and shell_only, and the panels are hidden too; `why` opens them, and counts as a hint",
         ),
         action_specific_field(
             &["task"],

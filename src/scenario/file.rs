@@ -1,16 +1,18 @@
 //! Turns a file into the model's values: head, settings and writer here, the rest in `cluster` and `edition`. The
 //! format: docs/scenario-format.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::cluster::command::{Rate, SettingContext};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{Script, Step};
+use replab_model::lessons::script::{Drill, Script, Step};
 
+use crate::drill::{self, TaskAdditions};
 use crate::edition::{self, Edition};
 use crate::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::tree::FileReader;
+use crate::vars::Vars;
 use crate::{
     Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy, vars,
 };
@@ -99,8 +101,7 @@ fn read_lesson(
     markdown::check_steps(reader, &steps);
 
     let is_student_copy = file.has(student_copy::FIELD);
-    let majors = edition::majors_where_steps_differ(reader, &steps);
-    let solutions = edition::solution_count(reader, &steps, is_student_copy);
+    let variants = drill::read_variants(reader, file, &steps);
 
     let text_of = |field| file.text(field).map_or(String::new(), |value| value.text);
     let title = text_of("title");
@@ -113,28 +114,44 @@ fn read_lesson(
     }
 
     let closing = recipes::ClosingRecipes::read(reader, file);
-    let mut scripts = BTreeMap::new();
-    let mut uses = Uses {
-        sql: file.flag(student_copy::SQL_FIELD),
-        ..Uses::default()
+    let mut step_reader = StepReader {
+        topology: &topology,
+        vars,
+        requested,
+        is_student_copy,
+        uses: Uses {
+            sql: file.flag(student_copy::SQL_FIELD),
+            ..Uses::default()
+        },
     };
 
-    let editions = requested.all_editions_self_first(&majors, solutions);
-    for (edition, mut steps) in edition::read_steps_per_edition(reader, file, &vars, editions) {
-        flow::check(reader, &topology, &mut steps);
-        for spanned in &steps {
-            uses.add(&spanned.step);
-        }
+    // Every variant is validated, not only the one that is drawn.
+    let mut all = Vec::new();
+    for variant in &variants {
+        let additions = variant.task_additions(&variants);
+        all.push(step_reader.read(reader, &variant.merge_steps(&steps), Some(additions)));
+    }
+    let mut drill = None;
+    if variants.is_empty() {
+        all.push(step_reader.read(reader, &steps, None));
+    } else {
+        drill = Some(Drill {
+            seed: requested.seed,
+            variants: variants.iter().map(|variant| variant.name.clone()).collect(),
+        });
+    }
+    let drawn = all.swap_remove(Drill::index_for_seed(requested.seed, all.len()));
+    let uses = step_reader.uses;
 
-        if edition.solution == requested.solution {
-            let mut steps = steps.into_iter().map(|spanned| spanned.step).collect();
-            closing.append_to(&mut steps);
-            let script = Script {
-                is_student_copy,
-                ..Script::new(name, &title, &summary, steps)
-            };
-            scripts.insert(edition.major, script);
-        }
+    let mut scripts = BTreeMap::new();
+    for (major, mut steps) in drawn.by_major {
+        closing.append_to(&mut steps);
+        let script = Script {
+            is_student_copy,
+            drill: drill.clone(),
+            ..Script::new(name, &title, &summary, steps)
+        };
+        scripts.insert(major, script);
     }
 
     if steps.is_empty() && !reader.has_errors() {
@@ -145,7 +162,7 @@ fn read_lesson(
         by_version: scripts
             .clone()
             .into_iter()
-            .filter(|(major, _)| majors.contains(major))
+            .filter(|(major, _)| drawn.majors.contains(major))
             .collect(),
         script: scripts.remove(&requested.major)?,
         topology,
@@ -153,10 +170,59 @@ fn read_lesson(
         level,
         minutes: file.number("minutes"),
         requires: file.number("requires"),
-        solutions,
+        solutions: drawn.solutions,
         has_own_sql: uses.sql,
     };
     Some((lesson, uses))
+}
+
+/// Reads the steps of a lesson, or those of one variant of a drill.
+struct StepReader<'a> {
+    topology: &'a Topology,
+    vars: Vars,
+    requested: Edition,
+    is_student_copy: bool,
+    uses: Uses,
+}
+
+/// The result of [`StepReader::read`].
+struct ReadSteps {
+    /// The steps with the requested solution, for each major version of PostgreSQL that was read.
+    by_major: BTreeMap<u32, Vec<Step>>,
+    /// The major versions at which the steps change.
+    majors: BTreeSet<u32>,
+    /// How many built-in solutions there are.
+    solutions: u32,
+}
+
+impl StepReader<'_> {
+    /// Parses and validates all editions of these steps.
+    fn read(
+        &mut self,
+        reader: &mut FileReader<'_>,
+        tables: &[TomlTable<'_>],
+        additions: Option<TaskAdditions>,
+    ) -> ReadSteps {
+        let majors = edition::majors_where_steps_differ(reader, tables);
+        let solutions = edition::solution_count(reader, tables, self.is_student_copy);
+        let editions = self.requested.all_editions_self_first(&majors, solutions);
+
+        let mut by_major = BTreeMap::new();
+        for (edition, mut steps) in edition::read_steps_per_edition(reader, tables, &self.vars, editions, additions) {
+            flow::check(reader, self.topology, &mut steps);
+            for spanned in &steps {
+                self.uses.add(&spanned.step);
+            }
+            if edition.solution == self.requested.solution {
+                by_major.insert(edition.major, steps.into_iter().map(|spanned| spanned.step).collect());
+            }
+        }
+        ReadSteps {
+            by_major,
+            majors,
+            solutions,
+        }
+    }
 }
 
 /// Adds the file's `[settings]` to its cluster, and checks them.

@@ -17,6 +17,7 @@ mod cluster;
 pub mod course;
 mod diagnostic;
 pub mod draft;
+mod drill;
 mod edition;
 pub mod fields;
 mod file;
@@ -56,7 +57,7 @@ pub struct Scenario {
     pub requires: Option<u32>,
     /// If the steps depend on the version of PostgreSQL: the script from each of these major versions on.
     pub by_version: BTreeMap<u32, Script>,
-    /// How many built-in solutions its tasks have.
+    /// How many built-in solutions its tasks have; in a drill, those of the drawn variant.
     pub solutions: u32,
     /// Whether it sends SQL of its own, in any version or solution.
     pub has_own_sql: bool,
@@ -140,6 +141,11 @@ shipped![
     "68-no-failover-came",
     "69-restart-all-nodes",
     "70-haproxy",
+    "71-an-order-of-checks",
+    "72-drill-the-replica-is-stale",
+    "73-drill-commits-hang",
+    "74-drill-the-disk-is-filling",
+    "75-drill-the-subscriber-lacks-rows",
 ];
 
 /// Whether the user lets lesson files run programs, and the learner's SQL in them be a superuser's (`--allow-shell`).
@@ -402,9 +408,17 @@ mod tests {
         .concat();
 
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }, Consent::Withheld)
-                .0
-                .unwrap();
+            let lesson = file::parse_scenario(
+                "t",
+                &text,
+                Edition {
+                    major,
+                    ..Edition::default()
+                },
+                Consent::Withheld,
+            )
+            .0
+            .unwrap();
             assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {

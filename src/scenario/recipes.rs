@@ -90,7 +90,7 @@ impl Recipe {
         let prerequisites = if self.needs.is_empty() {
             String::new()
         } else {
-            format!("After {}. ", joined(needed, " and "))
+            format!("Do {} first. ", joined(needed, " and "))
         };
 
         let code = format!("{}\n{}", self.commands, self.query);

@@ -283,6 +283,7 @@ impl StepParser<'_, '_> {
             tool: self.expanded_string("tool"),
             is_solution: table.has("solution"),
             hides_journal: table.flag("hides_journal"),
+            hides_panels: table.flag("hides_panels"),
             reveals_causes: table.flag("reveals_causes"),
             points: table.number("points"),
             ..Step::new(name, kind)

@@ -41,9 +41,12 @@ impl StudentCopy {
         let mut original = read_values(text);
         let fingerprint = fingerprint_of(&original);
 
-        let solution_hints = change_steps(&mut original, |steps| {
-            hints::limit(steps, max_hints.unwrap_or(usize::MAX))
-        });
+        let max_hints = max_hints.unwrap_or(usize::MAX);
+        let task_hints = change_steps(&mut original, |steps| hints::count_of_task(steps));
+        let mut solution_hints = change_steps(&mut original, |steps| hints::limit(steps, max_hints));
+        for variant in variants_of(&mut original) {
+            solution_hints += hints::limit_of_variant(variant, task_hints, max_hints);
+        }
         let mut copy = without_solutions(original);
         change_steps(&mut copy, |steps| {
             for step in steps {
@@ -132,8 +135,17 @@ fn change_steps<T>(lesson: &mut Table, change: impl FnOnce(&mut Vec<Table>) -> T
     result
 }
 
+/// The tables of a drill's variants. Each has steps, as a lesson does.
+fn variants_of(lesson: &mut Table) -> impl Iterator<Item = &mut Table> {
+    let variants = lesson.get_mut("variant").and_then(Value::as_array_mut);
+    variants.into_iter().flatten().filter_map(Value::as_table_mut)
+}
+
 fn without_solutions(mut lesson: Table) -> Table {
     change_steps(&mut lesson, remove_solutions_and_notes);
+    for variant in variants_of(&mut lesson) {
+        change_steps(variant, remove_solutions_and_notes);
+    }
     without_unused_variables(lesson)
 }
 
@@ -143,13 +155,20 @@ fn without_hints(mut lesson: Table) -> Table {
             step.retain(|field, _| field != "hint");
         }
     });
+    for variant in variants_of(&mut lesson) {
+        variant.retain(|field, _| field != "hint");
+    }
     without_unused_variables(lesson)
 }
 
 /// Removes the variables that no step uses, and empty tables. A variable that only a solution, a note or a removed hint
 /// uses would give that away.
 fn without_unused_variables(mut lesson: Table) -> Table {
-    let steps = lesson.get("step").map(ToString::to_string).unwrap_or_default();
+    let steps: String = ["step", "variant"]
+        .iter()
+        .filter_map(|field| lesson.get(*field))
+        .map(ToString::to_string)
+        .collect();
     if let Some(Value::Table(vars)) = lesson.get_mut("vars") {
         vars.retain(|name, _| steps.contains(&format!("${{{name}}}")));
     }

@@ -20,7 +20,7 @@ pub struct SpannedText {
 }
 
 /// The whole file, or a table in it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TomlTable<'t> {
     /// The text of the whole file.
     pub source: &'t str,

@@ -3,7 +3,7 @@
 use replab_model::cluster::journal::Tone;
 use replab_model::{Lab, Model};
 
-use crate::input::bindings::binding::{KeyBinding, KeyHandler};
+use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
 use crate::input::bindings::next_steps::next_steps;
 use crate::input::bindings::{actions, binding_for};
 use crate::input::keys::{Intent, Key, KeyInput, QuitMode};
@@ -12,6 +12,7 @@ use crate::past;
 use crate::screen::layout;
 use crate::view::{Panel, View, WindowOutcome};
 use crate::widgets::pane::Pane;
+use crate::windows::command::CommandWindow;
 use crate::windows::confirm::{ConfirmWindow, Confirmation};
 
 pub mod bindings;
@@ -89,6 +90,15 @@ impl View {
             }
             KeyInput::Paste(text) | KeyInput::Burst(text) => {
                 self.toast = None;
+                // Lessons and the manual show a command with its prompt.
+                if self.windows.is_empty()
+                    && !self.hides_panels(lab.group_at(self.group))
+                    && let Some(command) = text.trim().strip_prefix(':')
+                {
+                    self.windows.push(Box::new(CommandWindow::default()));
+                    return self.apply_input(lab, KeyInput::Paste(command.to_owned()));
+                }
+
                 match self.windows.last_mut().and_then(|window| window.input_line()) {
                     Some(line) => line.insert(text.trim_end()),
                     None => self.show_toast(
@@ -198,6 +208,10 @@ impl View {
 
     fn run_binding(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
         let model = lab.group_at(self.group);
+        if binding.needs_hidden_panels(model, self) {
+            return self.show_refusal(PANELS_ARE_HIDDEN);
+        }
+
         // The lesson never continues unseen.
         if binding.continues_lesson() && self.hides_lesson(model) {
             self.close_zoom();

@@ -14,6 +14,8 @@ pub enum NextLesson {
     BuiltIn,
     /// This one, as `replab play` takes it.
     Named(String),
+    /// The same drill, with a cause that the learner hasn't met.
+    AnotherCause,
     /// There is none, for this reason.
     Missing(String),
 }
@@ -36,6 +38,7 @@ impl View {
             (Some(class), _) => class.next.clone(),
             (None, NextLesson::BuiltIn) => BUILT_IN.next_after(&script.name, false).map(|next| next.source.clone()),
             (None, NextLesson::Named(name)) => Some(name.clone()),
+            (None, NextLesson::AnotherCause) => Some(script.name.clone()),
             (None, NextLesson::Missing(why)) => return Err(why.clone()),
         };
         next.ok_or_else(|| LAST_LESSON.to_owned())

@@ -20,7 +20,7 @@ use crate::windows::cursor::clamped_index;
 const MAX_WIDTH: u16 = 100;
 const MAX_TITLE_WIDTH: u16 = 60;
 /// The indent of an explanation below its entry.
-const EXPLANATION_INDENT: usize = 7;
+const EXPLANATION_INDENT: usize = 13;
 /// The sign of a lesson on the core path.
 pub const CORE_MARK: &str = "◆";
 
@@ -59,8 +59,8 @@ pub struct MenuEntry {
     pub minutes: Option<u32>,
     /// Whether it was done before.
     pub done: bool,
-    /// Whether it is a lesson of the core path.
-    pub is_core: bool,
+    /// For a lesson of the core path: its position there, from 1, and the length of the path.
+    pub on_path: Option<(usize, usize)>,
     /// What a lesson needs and this machine can't get, in a word: "PG 17+", "HAProxy".
     pub missing: Option<String>,
 }
@@ -146,14 +146,13 @@ impl StartMenu {
         self.selected = found.unwrap_or(self.selected);
     }
 
-    /// Selects the entry with the number that is being typed: both "08" and "8" select lesson 8 in its part, or its
-    /// recording if that comes first. `typed` has the digit that came before these.
+    /// Selects the entry with the number that is being typed: both "08" and "8" select lesson 8 on the core path, or
+    /// else in its part; or its recording if that comes first. `typed` has the digit that came before these.
     fn select_by_typed_number(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
-        let has_number = |e: &MenuEntry, n| e.number == Some(n) && !matches!(e.target, MenuTarget::CoreLesson(_));
         let lesson = |text: &str| {
             text.parse()
                 .ok()
-                .and_then(|n| self.entries.iter().position(|e| has_number(e, n)))
+                .and_then(|n| self.entries.iter().position(|e| e.number == Some(n)))
         };
 
         for digit in digits {
@@ -317,22 +316,26 @@ fn draw_entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
 }
 
 fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, theme: &Theme) {
-    let number = entry.number.map(|n| format!("{n:>2}")).unwrap_or_default();
+    let number = entry.number.map(|n| format!("no. {n}")).unwrap_or_default();
+    let position = match entry.on_path {
+        Some((position, length)) => format!("{position} of {length}"),
+        None => String::new(),
+    };
     let (remark, style) = match &entry.missing {
         Some(name) => (name.clone(), theme.warn),
         None => (entry.minutes.map(|n| format!("{n} min")).unwrap_or_default(), theme.dim),
     };
     let title_width = line
         .width
-        .saturating_sub(EXPLANATION_INDENT as u16 + 16)
+        .saturating_sub(EXPLANATION_INDENT as u16 + 14)
         .min(MAX_TITLE_WIDTH);
 
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
-        Cell::right_aligned(2, &number, theme.dim),
+        Cell::right_aligned(8, &position, theme.key),
         Cell::new(title_width, &entry.title, Style::new()),
         Cell::right_aligned(6, &remark, style),
-        Cell::new(1, if entry.is_core { CORE_MARK } else { " " }, theme.key),
+        Cell::right_aligned(6, &number, theme.dim),
     ];
     widgets::draw_list_row(buf, line, selected, &cells, theme);
 }

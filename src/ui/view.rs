@@ -389,6 +389,11 @@ impl View {
         model.shared.script.is_some() && self.medium != Medium::Page
     }
 
+    /// Whether a task hides everything but its text and the shells. A page shows no shell, so it has the panels.
+    pub(super) fn hides_panels(&self, model: Model) -> bool {
+        self.has_lesson(model) && model.shared.script.as_ref().is_some_and(Script::hides_panels)
+    }
+
     /// Whether a maximised panel covers the lesson's text.
     pub(super) fn hides_lesson(&self, model: Model) -> bool {
         self.zoom && !self.large && self.focus != Panel::Lesson && self.has_lesson(model)
@@ -475,6 +480,7 @@ impl View {
 
         self.follow_step(model);
         self.sync_shell_with_lesson(model, is_new_text);
+        self.zoom_for_full_screen_program();
     }
 
     /// Notes a change of the lesson's step. After the learner's turn, an empty SQL window closes to show the next text.

@@ -187,7 +187,7 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     let text = browser.text();
 
     for part in [
-        "No guarantee was broken",
+        "The settings allowed this loss",
         "What to remember",
         "Questions and answers",
         "Continue",

@@ -430,7 +430,7 @@ fn verdict_states_the_outcome_of_guarantees() {
     unread.groups[0].verification = None;
     let loss_first = "7 acknowledged writes are not on s1; p could not be read and may still hold them; \
                       8 writes have an unknown outcome, 2 of them are there. \
-                      No guarantee was broken: no rule guaranteed the missing writes";
+                      The settings allowed this loss: no rule guaranteed the missing writes";
     let with_age = format!(
         "{loss_first}, as far as known: the nodes were last read at 03:12, before 48225 more writes were acknowledged"
     );
@@ -620,7 +620,7 @@ fn replay_writes_every_format() {
     assert_eq!(figures(""), 3, "lag, latency and throughput");
     assert!(figures("timeline") >= 2, "both failovers");
     assert!(json.verdict == "sound" && json.writes.lost > 0, "{json:?}");
-    let verdict = ". No guarantee was broken: ";
+    let verdict = ". The settings allowed this loss: ";
     assert!(html.contains(verdict), "{html}");
     let markdown = read("out.md");
     assert!(

@@ -30,9 +30,15 @@ fn play(lesson: &str, backend: Backend) -> Report {
     );
     assert_eq!(report.verdict, "sound", "{printed}");
     let major = replab_pg::versions::major_of(&report.postgres).unwrap();
-    let script = replab_scenario::load_for_edition(lesson, Edition { major, solution: 1 })
-        .unwrap()
-        .script;
+    let script = replab_scenario::load_for_edition(
+        lesson,
+        Edition {
+            major,
+            ..Edition::default()
+        },
+    )
+    .unwrap()
+    .script;
     let played: Vec<&String> = report.steps.iter().map(|step| &step.name).collect();
     assert_eq!(played, script.steps.iter().map(|step| &step.name).collect::<Vec<_>>());
     lessons::replays_to(&recording, &report);

@@ -12,26 +12,62 @@ use crate::support::terminal::Terminal;
 
 const SIZE: (u16, u16) = (120, 36);
 const COLOURS: [(&str, &str); 2] = [("COLORTERM", "truecolor"), ("TERM", "xterm-256color")];
+const RIGHT: &str = "\x1b[C";
+/// How long the animation shows each screen.
+const FRAME_S: u32 = 3;
 
-/// Saves the screen once it is stable, because output arrives in chunks.
-fn save(terminal: &Terminal, name: &str) {
+/// The screen once it is stable, because output arrives in chunks.
+fn stable_picture(terminal: &Terminal) -> Buffer {
     let mut before = terminal.picture();
     loop {
         std::thread::sleep(Duration::from_millis(100));
         let now = terminal.picture();
         if now == before {
-            break;
+            return now;
         }
         before = now;
     }
-
-    write(&before, name);
 }
 
-fn write(screen: &Buffer, name: &str) {
+fn theme() -> Theme {
+    Theme::new(ColourMode::Full, Shade::Dark)
+}
+
+fn save(terminal: &Terminal, name: &str) {
+    write(&replab_ui::render_svg(&stable_picture(terminal), &theme()), name);
+}
+
+fn write(svg: &str, name: &str) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures");
-    let picture = replab_ui::render_svg(screen, &Theme::new(ColourMode::Full, Shade::Dark));
-    std::fs::write(dir.join(name).with_extension("svg"), picture).unwrap();
+    std::fs::write(dir.join(name).with_extension("svg"), svg).unwrap();
+}
+
+/// The README's animation: a synchronous standby freezes, commits block, and the primary is killed and replaced.
+fn save_animation(mut lab: Terminal) {
+    let mut frames = Vec::new();
+    let mut take_frame = |lab: &Terminal, text: &str| {
+        lab.until_text(text);
+        frames.push(stable_picture(lab));
+    };
+
+    take_frame(&lab, "p → s3");
+    lab.keys("s");
+    lab.until_text("Synchronous rule");
+    lab.keys(RIGHT);
+    take_frame(&lab, "must confirm while it is connected");
+    lab.keys("\r");
+    take_frame(&lab, "potential");
+    lab.command("freeze s1");
+    take_frame(&lab, "Commits waiting: 4");
+    lab.command("kill p");
+    take_frame(&lab, "p is down");
+    lab.command("thaw s1");
+    lab.command("failover");
+    lab.until_text("tl 2");
+    lab.command("verify");
+    take_frame(&lab, "every acknowledged write");
+
+    write(&replab_ui::animated_svg(&frames, &theme(), FRAME_S), "sandbox");
 }
 
 /// The lab and the lessons, each where there is something to see.
@@ -46,6 +82,8 @@ fn pictures_of_the_main_screens() {
     save(&menu, "screen-start");
     menu.keys("q");
     menu.exit();
+
+    save_animation(start(&["up", "--standbys", "3"]));
 
     let mut lab = start(&["up"]);
     lab.until_text("streaming");
@@ -68,12 +106,14 @@ fn pictures_of_the_main_screens() {
     drop(lab);
 
     let mut lesson = start(&["play", "08"]);
+    lesson.until_text("Space  continues");
+    lesson.keys(" ");
     lesson.until_text("Your turn");
     lesson.keys(" ");
     lesson.until_text("s1 is synchronous now");
     lesson.until_text("Space  continues");
     lesson.keys(" ");
-    lesson.until_text("if need be");
+    lesson.until_text("as long as s1 stays away");
     save(&lesson, "screen-question");
     drop(lesson);
 

@@ -38,6 +38,7 @@ on_both_runtimes! {
     server_started_by_hand_obeys_the_lab;
     terminal_has_job_control_and_outlives_the_server;
     lock_files_with_a_reused_process_id_do_not_block_a_start;
+    one_file_has_the_log_whoever_has_started_the_server;
     #[ignore = "long: the extended suite runs it"]
     standby_failover_and_rewind_by_hand;
     #[ignore = "long: the extended suite runs it"]
@@ -224,6 +225,43 @@ fn paths_in_a_shell_are_safe_without_quotes() {
         succeeded("clean", &replab(&["clean", &lab.lab]).output().unwrap());
         env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
     }
+}
+
+fn one_file_has_the_log_whoever_has_started_the_server(env: &TestEnv) {
+    let mut lab = BackgroundLab::start(env, &["--standbys", "0"]);
+    let starts = || sh(env, "p", "grep -c 'ready to accept connections' ~/server.log");
+    assert_eq!(starts(), "1");
+
+    for (restart, expected) in [
+        ("pg_ctl restart", "2"),
+        ("pg_ctl restart -l ~/server.log", "3"),
+        ("pg_ctl restart -l ~/other.log", "4"),
+    ] {
+        sh(env, "p", restart);
+        until(restart, || starts() == expected);
+    }
+    lab.terminate(Signal::TERM);
+}
+
+/// The image of the tests has no editor.
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn vi_nano_and_psql_open_an_editor_in_a_container() {
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+
+    let mut lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let editor = ("EDITOR", "sh -c 'echo \"SELECT 6 * 7;\" >>\"$0\"'");
+    let mut terminal = Terminal::start_anywhere(&env, &[editor, ("VISUAL", "")], &["shell", "p"], (80, 24));
+    terminal.until_text("p$");
+    terminal.keys("vi note && nano note && echo lines=$(grep -c SELECT note)\r");
+    terminal.until_text("lines=2");
+    terminal.keys("psql\r");
+    terminal.until_text("lab=#");
+    terminal.keys("\\e\r");
+    terminal.until_text("  42");
+    lab.terminate(Signal::TERM);
 }
 
 fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {

@@ -25,13 +25,13 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let listed = output_text(&replab(&env, &["list"]));
     assert!(
-        listed.contains("07  A failover with a rule, and without, 8 min  [recorded: replab replay 07]"),
+        listed.contains("07  A failover with a rule, and without, 9 min  [recorded: replab replay 07]"),
         "{listed}"
     );
     let shown = replab(&env, &["replay", "07", "--headless"]);
     let text = output_text(&shown);
     assert!(
-        shown.status.success() && text.contains(" 0 failed\nNo guarantee was broken"),
+        shown.status.success() && text.contains(" 0 failed\nThe settings allowed this loss"),
         "{text}"
     );
     let first = replab(&env, &["replay"]);

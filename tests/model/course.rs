@@ -204,7 +204,8 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
 
 #[test]
 fn a_key_shows_each_recipe_that_a_lesson_only_names() {
-    for recipe in SHIPPED_RECIPES.iter() {
+    // A whole patroni.yml is longer than the screen, and is scrolled.
+    for recipe in SHIPPED_RECIPES.iter().filter(|recipe| recipe.name != "patroni-config") {
         let lesson = format!(
             "title = 'T'\nsummary = 'S'\nsee_also = '{}'\n[[step]]\nsay = 'Hello'",
             recipe.name

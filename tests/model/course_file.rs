@@ -23,7 +23,7 @@ fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
 #[test]
 fn the_core_path_is_short_and_plays_on_every_version() {
     let core: Vec<_> = BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core).collect();
-    assert!((8..=12).contains(&core.len()) && core[0].number == 1, "{core:?}");
+    assert!((8..=13).contains(&core.len()) && core[0].number == 1, "{core:?}");
     for lesson in core {
         assert!(
             replab_scenario::load(&lesson.source)

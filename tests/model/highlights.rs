@@ -50,8 +50,10 @@ fn highlight_hides_nothing() {
                     [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
 
                 // A highlighted panel has no tabs, and its legend moves to where they were.
-                let is_frame =
-                    |line: &str| spots == ["replication"] && line.contains(['╭', '╰']) && !line.contains('│');
+                let is_frame = |line: &str| {
+                    spots == ["replication"]
+                        && (line.contains("[Replication]") || line.contains(['╭', '╰']) && !line.contains('│'))
+                };
                 let mut rows = plain.lines().zip(marked.lines()).filter(|(old, _)| !is_frame(old));
                 let lost = rows.any(|(old, new)| {
                     old.chars()
@@ -270,11 +272,14 @@ fn large_print_prefers_the_loss() {
     assert_eq!(drawn.lines().nth(3).unwrap().trim(), "7 ACKNOWLEDGED WRITES ARE LOST");
 }
 
-/// Only a recipe moves the text's upper edge.
+/// Only a recipe moves the text's upper edge, or a task that hides the panels.
 #[test]
 fn text_stays_in_place_throughout_each_lesson() {
     for (name, file) in replab_scenario::SHIPPED.iter().step_by(3) {
         let script = replab_scenario::parse(name, file).unwrap().script;
+        if script.steps.iter().any(|step| step.hides_panels) {
+            continue;
+        }
         for size in [(60, 20), (80, 24), (160, 45)] {
             let texts =
                 (0..script.steps.len()).filter(|at| script.steps[*at].is_text() && !script.steps[*at].is_recipe());
@@ -288,7 +293,7 @@ fn text_stays_in_place_throughout_each_lesson() {
     }
 }
 
-/// The one panel is the user's, else the text's, else that of the last text that had one.
+/// The first panel is the user's, else the text's, else that of the last text that had one. A large screen has more.
 #[test]
 fn lesson_shows_one_panel() {
     let titles = [
@@ -313,10 +318,11 @@ fn lesson_shows_one_panel() {
 
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
-            titles
-                .into_iter()
-                .filter(|title| drawn.contains(title))
-                .collect::<Vec<_>>()
+            let mut shown: Vec<_> = titles.into_iter().filter(|title| drawn.contains(title)).collect();
+            assert_eq!(shown.len() > 1, size.1 >= 45, "{drawn}");
+            shown.sort_by_key(|title| drawn.find(title));
+            shown.truncate(1);
+            shown
         };
         assert_eq!(shown(0, &[]), ["Slots and disk"]);
         assert_eq!(shown(1, &[]), ["Slots and disk"]);

@@ -7,6 +7,9 @@ use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::StepKind;
 use replab_model::{Lab, Stamp, update};
 use replab_recording::messages;
+use replab_scenario::SHIPPED;
+
+use crate::screens::{picture, view};
 
 fn recorded(lesson: &str) -> Vec<(Stamp, Msg)> {
     let file = fs::read(format!("{}/tests/recordings/{lesson}.replab", crate::ROOT)).unwrap();
@@ -117,4 +120,31 @@ fn each_incident_shows_its_trouble() {
 fn false_alarm_of_incident_46_is_no_finding() {
     let lab = lab_when("46-the-alarm-says-four-hours", has_reached_task);
     assert_eq!(findings(&lab), BTreeSet::new());
+}
+
+#[test]
+fn the_header_of_an_incident_names_no_cause() {
+    const CAUSES: [&str; 5] = ["cut", "frozen", "slow", "paused", "max_connections"];
+    let mut named_in_autoplay = 0;
+    for (name, _) in SHIPPED.iter().filter(|(_, text)| text.contains("hides_journal")) {
+        let mut lab = Lab::default();
+        for (at, msg) in recorded(name) {
+            update(&mut lab, at, msg);
+            if has_reached_task(&lab) {
+                break;
+            }
+        }
+
+        let mut cause_in_header = |interactive| {
+            let script = lab.shared.script.as_mut().unwrap();
+            let task = script.steps.iter().position(|step| step.hides_journal).unwrap();
+            (script.interactive, script.at) = (interactive, script.goal_step_of_task(task));
+            let drawn = picture(&lab, &view(), (200, 50));
+            let header: String = drawn.lines().take(3).collect();
+            CAUSES.iter().any(|cause| header.contains(cause)).then_some(header)
+        };
+        assert_eq!(cause_in_header(true), None, "{name}");
+        named_in_autoplay += usize::from(cause_in_header(false).is_some());
+    }
+    assert!(named_in_autoplay > 0);
 }

@@ -91,7 +91,7 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
 
     let edition = Edition {
         major: major_of(&report.postgres).expect("a version"),
-        solution: 1,
+        ..Edition::default()
     };
     let today = replab_scenario::load_for_edition(name, edition).unwrap().script.steps;
     ReplayResult {

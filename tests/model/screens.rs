@@ -98,7 +98,7 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
         "{drawn}"
     );
     assert!(
-        !drawn.contains("No guarantee was broken"),
+        !drawn.contains("The settings allowed this loss"),
         "the loss is the news: {drawn}"
     );
     model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];

@@ -34,7 +34,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
         name,
         Edition {
             major: up?,
-            solution: 1,
+            ..Edition::default()
         },
     )
     .unwrap()

@@ -154,6 +154,10 @@ fn course_has_required_hints_solutions_and_notes() {
             steps.iter().any(|step| step.note.is_some()),
             "{name} has no note for the teacher"
         );
+        // A drill has variants instead of several solutions, and its question comes after all hints.
+        if lesson.script.drill.is_some() {
+            continue;
+        }
         for step in steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))) {
             assert!(!step.hints.is_empty(), "{name}: no hint for {}", step.name);
         }

@@ -1,6 +1,7 @@
 //! The lab says why a node is broken, and the commands that it shows repair the node.
 
 mod accidents;
+mod drills;
 mod known_errors;
 mod mistakes;
 mod monitoring;

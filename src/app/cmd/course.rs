@@ -99,7 +99,7 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
 
 /// Plays a lesson, unless the file already holds a successful run of the current steps.
 async fn record_lesson_if_outdated(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
-    let spec = LabSpec::lesson(common, name)?;
+    let spec = LabSpec::lesson_edition(common, name, replab_scenario::Edition::default())?;
     let is_up_to_date = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
         finished_without_failures(played) && editions.any(|current| current.steps == played.steps)

@@ -95,8 +95,14 @@ fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
 }
 
 /// Plays a lesson. A hand-in is the lab's recording, so it is written however the lab ends.
-pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &RunMode, args: HandInArgs) -> Result<u8> {
-    let mut spec = LabSpec::lesson_with_solution(common, lesson, solution)?;
+pub async fn play(
+    common: &GlobalOptions,
+    lesson: &str,
+    edition: Edition,
+    mode: &RunMode,
+    args: HandInArgs,
+) -> Result<u8> {
+    let mut spec = LabSpec::lesson_edition(common, lesson, edition)?;
     let Some((out, name)) = args.hand_in.as_deref().zip(args.name) else {
         return Box::pin(open_lab_then_start_screen(common, spec, mode)).await;
     };

@@ -206,7 +206,7 @@ fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> M
         line,
         minutes: None,
         done: false,
-        is_core: false,
+        on_path: None,
         missing: None,
     }
 }
@@ -232,7 +232,6 @@ fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>
     MenuEntry {
         number: Some(lesson.number),
         minutes: file.minutes,
-        is_core: lesson.is_core,
         missing,
         ..entry
     }
@@ -318,10 +317,16 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     let (saved, warning) = progress::saved_progress_and_warning(&course);
     let entry = |(lesson, file)| MenuEntry {
         done: saved.of(lesson).is_some(),
+        on_path: course.position_on_core_path(lesson),
         ..lesson_entry(lesson, file, gap.as_ref(), &tool_gaps)
     };
     let by_part: Vec<MenuEntry> = course.lessons.iter().zip(&lessons).map(entry).collect();
-    entries.extend(by_part.iter().filter(|entry| entry.is_core).map(core_path_entry));
+    entries.extend(
+        by_part
+            .iter()
+            .filter(|entry| entry.on_path.is_some())
+            .map(core_path_entry),
+    );
     entries.extend(by_part);
     let recordings = user_recording_entries().chain(shipped_recording_entries());
 
@@ -374,7 +379,7 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
 fn first_unplayed_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
     let mut lessons = entries.iter().filter(|entry| entry.target.is_lesson());
     let next = lessons.find(|entry| !entry.done && entry.missing.is_none())?;
-    let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
+    let title = format!("Next: {}", next.title);
     Some(MenuEntry {
         group: String::new(),
         number: None,

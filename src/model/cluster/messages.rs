@@ -286,6 +286,9 @@ pub enum Playback {
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
     Step(usize),
+    /// Like [`Playback::Jump`], to the chapter at which the lesson was left last time. The chapters before it don't
+    /// count as skipped.
+    Resume(usize),
     Restart,
     /// Toggle autoplay.
     Auto,

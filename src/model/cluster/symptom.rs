@@ -25,6 +25,8 @@ worded! {
         Down = "down",
         Frozen = "frozen",
         NoAnswer = "no answer",
+        /// Its open sessions work, and new ones are refused.
+        NoLogin = "no login",
         SecondPrimary = "second primary",
         Diverged = "diverged",
         NotConnected = "not connected",

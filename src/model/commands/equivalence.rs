@@ -66,6 +66,11 @@ impl Command {
         self.sql().is_some() || self.shell_script().is_some()
     }
 
+    /// Whether it asks why a node is broken.
+    pub(crate) fn is_why(&self) -> bool {
+        matches!(self.split_group().1, Self::Why(_))
+    }
+
     /// Whether it has SQL that its author wrote.
     pub(crate) fn carries_sql(&self) -> bool {
         matches!(

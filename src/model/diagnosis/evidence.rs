@@ -19,6 +19,7 @@ pub(super) fn command_that_shows(finding: &Finding, has_patroni: bool) -> &'stat
         Symptom::Starting | Symptom::Stopping | Symptom::Down | Symptom::Frozen | Symptom::NoAnswer => {
             "pg_isready; pg_controldata | grep state"
         }
+        Symptom::NoLogin => "grep -v '^#' $PGDATA/pg_hba.conf",
         Symptom::SecondPrimary | Symptom::Diverged | Symptom::RestoreIncomplete => {
             r#"psql -c "SELECT pg_is_in_recovery(), timeline_id, redo_lsn FROM pg_control_checkpoint()""#
         }

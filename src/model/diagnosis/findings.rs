@@ -199,6 +199,7 @@ impl<'a> Finding<'a> {
             Symptom::Down => format!("{name} is down"),
             Symptom::Frozen => format!("{name} is frozen"),
             Symptom::NoAnswer => format!("{name} doesn't answer"),
+            Symptom::NoLogin => format!("{name} refuses new connections"),
             Symptom::SecondPrimary => format!("{name} is a primary too"),
             Symptom::Diverged => format!("{name} has diverged from {peer}"),
             Symptom::NotConnected if self.cause == Cause::Circle => format!("{name} gets no WAL from a primary"),

@@ -72,6 +72,7 @@ impl<'a> Model<'a> {
 
         // What the last sample showed says nothing about a server that doesn't answer.
         if answers {
+            server::check_logins(node, &mut found);
             self.check_standby(node, &mut found);
             self.check_commits(node, &mut found);
             self.check_archiver(node, &mut found);
@@ -100,7 +101,13 @@ impl<'a> Model<'a> {
         }
 
         let mut findings = self.findings();
-        findings.retain(|finding| self.needs_badge(finding) && (finding.is_problem() || !self.shared.hides_causes()));
+        if self.shared.hides_causes() {
+            findings.retain(Finding::is_problem);
+        }
+        // Without the badges of the faults, their symptoms need badges.
+        if !self.shared.hides_faults() {
+            findings.retain(|finding| self.needs_badge(finding));
+        }
         let badge = |finding: &Finding| Badge {
             group: self.number,
             level: finding.symptom.level(),

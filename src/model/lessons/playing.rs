@@ -119,6 +119,8 @@ impl<'a> LessonRunner<'a> {
 
         match self.current_step().kind.clone() {
             _ if self.is_left_to_the_learner() => self.finish_step(true, LEFT_TO_LEARNER.to_owned()),
+            // A failed check is polled on, because the learner may repair the cluster. An action isn't repeated.
+            StepKind::Do(_) | StepKind::Together(_) | StepKind::Sql(_) if self.has_step_failed() => false,
             StepKind::Task(_) => self.finish_step(true, String::new()),
             StepKind::Goal {
                 conditions,
@@ -186,6 +188,10 @@ impl<'a> LessonRunner<'a> {
         let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
         for session in &sessions {
             self.lab.shared.session_checked(session);
+        }
+
+        if self.has_step_failed() {
+            self.script_mut().mistake = None;
         }
 
         let script = self.script_mut();

@@ -11,6 +11,7 @@ use crate::lessons::condition::Condition;
 use crate::vocabulary::text::toml_file_stem;
 use crate::{NodeName, OpId, Stamp};
 
+mod drill;
 mod feedback;
 mod goal;
 mod highlight;
@@ -19,11 +20,13 @@ mod mistake;
 mod pace;
 mod query;
 mod question;
+mod side_effect;
 mod statements;
 mod step;
 mod task;
 mod typed;
 
+pub use drill::Drill;
 pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
@@ -31,6 +34,7 @@ pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion};
+pub use side_effect::SideEffect;
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
 pub use typed::TranscriptEntry;
@@ -157,6 +161,13 @@ pub struct Script {
     /// were played.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_effect: bool,
+    /// Whether a step that fails after the learner has acted waits for their decision. False in older recordings, where
+    /// the lab rebuilt the cluster at once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub asks_before_rebuild: bool,
+    /// The variant that was drawn, if the lesson is a drill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<Drill>,
     /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or
     /// goal.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -247,6 +258,7 @@ impl Script {
             summary: summary.to_owned(),
             steps,
             by_effect: true,
+            asks_before_rebuild: true,
             ..Self::default()
         }
     }

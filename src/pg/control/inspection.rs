@@ -38,7 +38,7 @@ impl Control {
             let inspection = Inspection {
                 waits: waits_in(&row)?,
                 xmin_holders,
-                subscriptions: Vec::new(),
+                ..Inspection::default()
             };
 
             let has_lock_waits: bool = column_value(&row, 2)?;
@@ -51,6 +51,18 @@ impl Control {
             Ok((inspection, lock_waits.into_iter().next()))
         })
         .await
+    }
+
+    /// Opens a new connection, unless one has worked since the server last read its files. An error in `pg_hba.conf`
+    /// doesn't show in the sessions that are open.
+    pub async fn check_login(&self) -> Result<(), ControlError> {
+        let session = self.session().await?;
+        let loaded_at = session.cache().loaded.as_ref().map(|(at, _)| *at);
+        if session.cache().login_checked_for != loaded_at {
+            self.with_dedicated_session(self.deadline, async |_| Ok(())).await?;
+            session.cache().login_checked_for = loaded_at;
+        }
+        Ok(())
     }
 
     /// Reads one of the server's subscriptions; None if it is gone. `waits` are those of [`Self::inspect`].

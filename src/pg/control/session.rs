@@ -34,6 +34,8 @@ pub(super) struct SampleCache {
     pub(super) identity: Option<ServerIdentity>,
     /// When the server had last read its files, and what they said.
     pub(super) loaded: Option<(i64, LoadedSettings)>,
+    /// The time of the last such reading after which a new connection has worked.
+    pub(super) login_checked_for: Option<i64>,
     /// The timeline that the server last wrote, and where that forked off.
     pub(super) fork: Option<(u32, Option<Lsn>)>,
     pub(super) names: SenderNames,

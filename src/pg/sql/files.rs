@@ -36,7 +36,8 @@ SELECT file, line, says, means, subject, amiss FROM (
   FROM pg_hba_file_rules) AS lines
 ORDER BY array_position(ARRAY['standby.signal', 'command line', 'postgresql.auto.conf', 'postgresql.conf'], file), file, line";
 
-/// The first reason why the configuration files aren't in force, as a sentence; NULL if they are.
+/// The first reason why the configuration files aren't in force, as a sentence; NULL if they are. It doesn't ask for a
+/// reload that would lock out all clients.
 pub const FIRST_PROBLEM: &str = "\
 SET search_path = pg_catalog, pg_temp;
 SELECT coalesce(
@@ -46,4 +47,5 @@ SELECT coalesce(
    FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) WHERE f.error IS NOT NULL LIMIT 1),
   (SELECT file || ' has changed; not reloaded yet'
    FROM unnest(ARRAY['pg_hba.conf', 'postgresql.conf', 'postgresql.auto.conf']) AS file
-   WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time() LIMIT 1))";
+   WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time()
+     AND EXISTS (SELECT FROM pg_hba_file_rules WHERE database <> '{replication}') LIMIT 1))";

@@ -16,7 +16,7 @@ if [ -s /replab/job ]; then
 fi
 
 umask 077
-# The log of servers that were started in a shell.
+# The server's log, whoever has started it.
 log=/replab/private/server.log
 # The container's exit code if that of its server is unknown: only a process's parent gets it.
 unknown_code=250
@@ -27,10 +27,21 @@ server= is_child=
 state=down reported=
 code= request= is_held= is_ending= is_following_log=
 
+# Copies what is added to the log to standard error.
+follow_log() {
+  [ -z "$is_following_log" ] || return 0
+  is_following_log=1
+  : >>"$log"
+  # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
+  from=+$((old_log_bytes + 1))
+  { tail -s 0.1 -c "$from" -f "$log" 2>/dev/null || tail -c "$from" -f "$log"; } >&2 &
+}
+
 start_server() {
   [ -d /replab/store/backups ] || mkdir -p /replab/store/wal /replab/store/backups
+  follow_log
   postgres -D /replab/data -c logging_collector=off -c log_destination=stderr \
-    -c port=5432 -c listen_addresses='*' -c unix_socket_directories=/replab/private </dev/null >/dev/null &
+    -c port=5432 -c listen_addresses='*' -c unix_socket_directories=/replab/private </dev/null >/dev/null 2>>"$log" &
   server=$! is_child=1 state=up
 }
 
@@ -114,13 +125,7 @@ wait_for_change() {
     wait_status=$?
     return
   fi
-  if [ -z "$is_following_log" ]; then
-    is_following_log=1
-    : >>"$log"
-    # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
-    from=+$((old_log_bytes + 1))
-    { tail -s 0.1 -c "$from" -f "$log" 2>/dev/null || tail -c "$from" -f "$log"; } >&2 &
-  fi
+  follow_log
   sleep 0.1 &
   wait $!
 }
@@ -132,6 +137,10 @@ for stale in /replab/data/postmaster.pid /replab/private/.s.PGSQL.5432.lock; do
 done
 old_log_bytes=0
 [ ! -s "$log" ] || old_log_bytes=$(wc -c <"$log")
+if [ "$old_log_bytes" -gt $((16 * 1024 * 1024)) ]; then
+  : >"$log"
+  old_log_bytes=0
+fi
 
 # A copy of the template first receives its own files through standard input: the engine takes an eighth of a second to
 # upload files into a container, and each program run in a fresh one costs another hundredth. Without the last file, a standby
@@ -172,8 +181,8 @@ while :; do
   update_state
   handle_request "$current"
   if [ -z "$server" ] && { [ -z "$is_held" ] || [ -n "$is_ending" ]; }; then
-    # The last lines of a server from a shell say why it has ended, and tail must get to them.
-    [ -n "$code" ] || sleep 0.1
+    # The server's last lines say why it has ended, and tail must get to them. A killed one has written none.
+    [ "$code" = 137 ] || sleep 0.1
     exit "${code:-$unknown_code}"
   fi
 

@@ -27,24 +27,58 @@ pub(super) fn limit(steps: &mut [Table], max_hints: usize) -> usize {
 
         let mut hints: Vec<String> = group.iter().flat_map(|step| texts(step, "hint")).collect();
         let count = hints.len();
-        if !solution.is_empty() && hints.last().is_some_and(|last| has_changing_command(last)) {
-            hints.pop();
-        }
-
-        while hints
-            .last()
-            .is_some_and(|last| is_solution(last, hints.len(), &solution))
-        {
-            hints.pop();
-        }
-
-        solution_hints += count - hints.len();
+        solution_hints += remove_solution(&mut hints, 0, &solution);
         hints.truncate(max_hints);
         if hints.len() < count {
             replace_hints(group, hints);
         }
     }
     solution_hints
+}
+
+/// How many hints the first task has.
+pub(super) fn count_of_task(steps: &[Table]) -> usize {
+    let Some(task) = steps.iter().position(|step| step.contains_key("task")) else {
+        return 0;
+    };
+    let standing_alone = steps[..task].iter().rev().take_while(|step| !has_action(step));
+    standing_alone
+        .chain([&steps[task]])
+        .map(|step| texts(step, "hint").len())
+        .sum()
+}
+
+/// Like [`limit`], for a drill's variant. Its hints follow the `task_hints` of the task.
+pub(super) fn limit_of_variant(variant: &mut Table, task_hints: usize, max_hints: usize) -> usize {
+    let steps = variant.get("step").and_then(Value::as_array).into_iter().flatten();
+    let solution_steps: Vec<Table> = steps
+        .filter_map(Value::as_table)
+        .filter(|step| step.contains_key("solution"))
+        .cloned()
+        .collect();
+
+    let mut hints = texts(variant, "hint");
+    let solution_hints = remove_solution(&mut hints, task_hints, &solution_commands(&solution_steps));
+    hints.truncate(max_hints.saturating_sub(task_hints));
+    replace_hints(std::slice::from_mut(variant), hints);
+    solution_hints
+}
+
+/// Removes the last hints, as far as they give these commands away, and returns how many those were. So many
+/// `earlier_hints` come before the first one.
+fn remove_solution(hints: &mut Vec<String>, earlier_hints: usize, solution: &[String]) -> usize {
+    let count = hints.len();
+    if !solution.is_empty() && hints.last().is_some_and(|last| has_changing_command(last)) {
+        hints.pop();
+    }
+
+    while hints
+        .last()
+        .is_some_and(|last| is_solution(last, earlier_hints + hints.len(), solution))
+    {
+        hints.pop();
+    }
+    count - hints.len()
 }
 
 fn replace_hints(group: &mut [Table], hints: Vec<String>) {

@@ -155,11 +155,7 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m))))
         .help("pause or resume the writer"),
     Writes
-        .new_binding(
-            &[C('1')],
-            "one write",
-            Action(|_, _| Ok(WorkloadCommand::Write(1).into())),
-        )
+        .new_binding(&[C('1')], "write", Action(|_, _| Ok(WorkloadCommand::Write(1).into())))
         .hint(13)
         .help("one write now"),
     Writes
@@ -340,7 +336,7 @@ pub const TABLE: &[KeyBinding] = &[
     Lab.new_binding(&[C('u')], "stuck", Send(report_learner_is_stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
-        .help("all keys and commands, with the reason why a key is unavailable now; Tab: the glossary"),
+        .help("all keys and commands, with the reason why a key is unavailable now, and the glossary"),
     Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw))))
         .help("redraw the screen"),
     Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))

@@ -70,11 +70,21 @@ fn draw_blocked_commits(
     let wide = area.width >= 70;
     let client_width = 11;
     let age_width = 6;
-    let flush_width = if wide { 18 } else { 7 };
+    // In a narrow panel, what a commit waits for matters more than that it is flushed.
+    let narrow_reason_width = usize::from(area.width.saturating_sub(client_width + age_width + 10));
+    let is_reason_cut =
+        |wait| prose::width(&describe_wait_reason(wait, awaited_standbys, model, false)) > narrow_reason_width;
+    let flush_width = if wide {
+        18
+    } else if waits.iter().any(is_reason_cut) {
+        0
+    } else {
+        7
+    };
     let statement_width = if area.width >= 92 { 14 } else { 0 };
-    let reason_width = area
-        .width
-        .saturating_sub(client_width + age_width + flush_width + statement_width + 4);
+    let others = [client_width, age_width, flush_width, statement_width];
+    let used: u16 = others.iter().filter(|width| **width > 0).map(|width| width + 1).sum();
+    let reason_width = area.width.saturating_sub(used);
 
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |wait: &BlockedCommit| mentions.contains(&wait.client);
@@ -86,6 +96,7 @@ fn draw_blocked_commits(
         };
         let flush_style = if wait.listed { theme.good } else { theme.dim };
         let reason = describe_wait_reason(wait, awaited_standbys, model, wide);
+        let reason = prose::first_fitting([reason.as_str(), "for standbys"], reason_width.into()).unwrap_or_default();
         let cells = [
             Cell::new(client_width, &wait.client, theme.strong),
             Cell::right_aligned(age_width, metrics::format_elapsed(wait.age_us / 1_000), theme.warn),

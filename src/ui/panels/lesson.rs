@@ -9,9 +9,10 @@ use ratatui::widgets::{Borders, Widget};
 use replab_model::cluster::work::exam::Grade;
 use replab_model::lessons::script::{Script, Step};
 use replab_model::{Model, Stamp};
-use replab_report::learner::LearnerReport;
+use replab_report::learner::{LearnerReport, format_time};
 use replab_scenario::recipes::related_recipes;
 
+use crate::next_lesson::NextLesson;
 use crate::panels::shop;
 use crate::text::{markdown, metrics, prose};
 use crate::theme::Theme;
@@ -316,6 +317,14 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
         }
     }
 
+    if let Some(drill) = &script.drill
+        && let Some(record) = script.shown_drill_result()
+    {
+        items.push(("◆\u{a0}", theme.key, format!("your time: {}", format_time(record.ms))));
+        items.push(("◆\u{a0}", theme.key, format!("hints: {}", record.hints)));
+        items.push(("◆\u{a0}", theme.key, format!("seed: {}", drill.seed)));
+    }
+
     // The metrics of a question belong to its answer.
     if let Some(step) = script.displayed_text_step()
         && step.kind_name() != "ask"
@@ -449,10 +458,16 @@ fn related_recipes_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         return Vec::new();
     }
 
-    let text = format!("`M` shows more recipes: {}", titles.join(" · "));
-    let mut lines = next::badged_lines(Span::raw(""), &text, width, &view.theme);
-    prose::truncate_lines(&mut lines, 1, width);
-    lines
+    let with_titles = |count: usize| match titles.len() - count {
+        0 => format!("`M` shows more recipes: {}", titles.join(" · ")),
+        rest => format!(
+            "`M` shows more recipes: {}, and {rest} more",
+            titles[..count].join(" · ")
+        ),
+    };
+    let text = prose::first_fitting((1..=titles.len()).rev().map(with_titles), width);
+    let text = text.unwrap_or_else(|| "`M` shows more recipes".to_owned());
+    next::badged_lines(Span::raw(""), &text, width, &view.theme)
 }
 
 /// Says that the lesson has stopped. The keys are never in a line's first span, because the past shows only that span
@@ -489,7 +504,9 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         parts.insert(0, format!("{passed} of {} checks passed", passed + failed));
     }
 
-    let next = if view.next_lesson_name(script).is_ok() {
+    let next = if view.class.is_none() && view.next_lesson == NextLesson::AnotherCause {
+        "N another cause  "
+    } else if view.next_lesson_name(script).is_ok() {
         "N next lesson  "
     } else {
         ""

@@ -34,6 +34,8 @@ const SMALLEST_SPAN: u64 = 64 * 1024;
 
 /// Lines of a standby in the zoomed panel: its row, one for each stage, and an empty one.
 const ZOOMED_LINES: u16 = 6;
+/// Columns for "disconnected", the longest state without a shorter form.
+const MIN_STATE_WIDTH: u16 = 12;
 
 const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 
@@ -322,13 +324,12 @@ impl StandbyColumns {
             compares,
         };
         if width < columns.used_width() {
-            let remaining = (columns.name + width).saturating_sub(columns.used_width());
-            columns.name = remaining.min(longest).max(6);
+            columns.name = longest.max(6);
         }
-        if width < columns.used_width() {
-            // "heard 58.2 s ago" still fits.
-            columns.state -= 1;
-        }
+        // The states have shorter forms, and the names don't.
+        let excess = |columns: &Self| columns.used_width().saturating_sub(width);
+        columns.state = columns.state.saturating_sub(excess(&columns)).max(MIN_STATE_WIDTH);
+        columns.name = columns.name.saturating_sub(excess(&columns)).max(6);
 
         if width >= columns.used_width() + 9 && !compares {
             columns.lag = 8;
@@ -357,11 +358,13 @@ impl StandbyColumns {
 
     fn draw_header(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
         let name = if self.name < 7 { "node" } else { "standby" };
+        let stages = ["sent ▸ write ▸ flush ▸ replay", "sent ▸ replay", "WAL"];
+        let stages = prose::first_fitting(stages, self.bar.into());
         let heads = [
             name,
             "state",
             if self.compares { "received" } else { "sync" },
-            "sent ▸ write ▸ flush ▸ replay",
+            stages.unwrap_or_default(),
             "behind",
             "time",
         ];
@@ -478,11 +481,11 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
         Some(wal) if has_position => wal,
         _ => {
             let why = match standby.link {
-                LinkStatus::Forked => "another history: not comparable",
-                LinkStatus::Unseen => "no data",
-                _ => "nothing to compare with",
+                LinkStatus::Forked => ["another history: not comparable", "not comparable"],
+                LinkStatus::Unseen => ["no data"; 2],
+                _ => ["nothing to compare with", "not comparable"],
             };
-            return prose::clipped_line(why, theme.dim, usize::from(width));
+            return Line::styled(prose::first_fitting(why, width.into()).unwrap_or("?"), theme.dim);
         }
     };
 

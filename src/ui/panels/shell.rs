@@ -154,6 +154,12 @@ pub struct ShellPane {
     pub expected_key: ExpectedKey,
     /// Whether a shell was entered or typed in since the lesson's text appeared.
     pub is_used_since_text: bool,
+    /// Whether the lesson was over in the last frame.
+    was_lesson_over: bool,
+    /// Whether a full-screen program ran in the last frame.
+    was_full_screen: bool,
+    /// Whether the pane was maximised for that program.
+    is_zoomed_for_program: bool,
 }
 
 impl ShellPane {

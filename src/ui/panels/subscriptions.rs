@@ -9,7 +9,7 @@ use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use replab_model::{Model, Shared};
 
-use crate::text::metrics;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::widgets;
 use crate::widgets::rows::{self, Mentions};
@@ -71,6 +71,14 @@ impl SubscriptionArrow {
             is_healthy: subscription.state.is_healthy() && !cut,
         }
     }
+
+    /// `word`, without its time if that doesn't fit into `columns`.
+    pub fn word_within(&self, columns: u16) -> String {
+        match self.short_word {
+            Some(short) if prose::width(&self.word) > usize::from(columns) => short.to_owned(),
+            _ => self.word.clone(),
+        }
+    }
 }
 
 /// The lines of the table with its heading; 0 without subscriptions.
@@ -124,7 +132,7 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
         let texts = [
             span!("{} → {}", subscription.from, subscription.to),
-            Span::styled(arrow.word, arrow.style),
+            Span::styled(arrow.word_within(widths[1] - 1), arrow.style),
             subscription
                 .age_us
                 .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),

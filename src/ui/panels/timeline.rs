@@ -178,8 +178,8 @@ fn draw_outage_phases(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme
 
 /// Returns the lines above it.
 fn draw_last_line(buf: &mut Buffer, inner: Rect, text: &str, style: Style) -> Rect {
-    let text = prose::clip(text, inner.width.saturating_sub(2).into());
-    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, &text, style);
+    let text = prose::fitting_clauses(text, inner.width.saturating_sub(2).into());
+    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, text, style);
     widgets::top_rows(inner, inner.height - 1)
 }
 

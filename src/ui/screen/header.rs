@@ -54,7 +54,11 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
         .map_or(String::new(), |name| format!(" · group {name}{key}"));
     let mut left = line![span!(theme.strong; " replab{group}")];
 
-    let (rule, stale_note, style) = sync_rule_label(model, theme);
+    let (rule, stale_note, style) = if view.hides_panels(model) {
+        (String::new(), "", theme.dim)
+    } else {
+        sync_rule_label(model, theme)
+    };
     let rule_width = prose::width(&rule) + stale_note.len() + 3;
     let version = if model.shared.postgres.is_empty() {
         String::new()
@@ -212,8 +216,9 @@ impl StatusMessage {
         !self.must_be_whole || prose::width(&self.text) <= available
     }
 
+    /// As many of its sentences and clauses as fit. The journal has the rest.
     fn clipped(&self, available: usize) -> Span<'static> {
-        Span::styled(prose::clip(&self.text, available), self.style)
+        Span::styled(prose::fitting_clauses(&self.text, available).to_owned(), self.style)
     }
 }
 
@@ -228,6 +233,10 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
             style: tone(&view.theme, toast.tone),
             must_be_whole: true,
         });
+    }
+
+    if view.hides_panels(model) {
+        return None;
     }
 
     let script = model.shared.script.as_ref();
@@ -369,6 +378,14 @@ fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
 
+    if view.hides_panels(model) {
+        spans.push(span!(theme.dim; "the panels are hidden  "));
+        return spans;
+    }
+    if model.shared.script.as_ref().is_some_and(Script::is_preparing_in_secret) {
+        return spans;
+    }
+
     // A phone's line has space for one alert, or for the faults.
     let is_narrow = width < usize::from(MIN_SIZE.0);
     let alert = describe_split_brain(model)
@@ -414,16 +431,13 @@ fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>
             .command
             .as_ref()
             .map_or_else(|| "starting".to_owned(), ToString::to_string);
-        let text = if op.deferred {
-            format!("{command} waits for a sample")
+        let state = if op.deferred {
+            "waits".to_owned()
         } else {
-            let elapsed = metrics::format_elapsed(model.shared.now.ms_since(op.since));
-            format!("{} {command} {elapsed}", spinner_frame(model.shared.now))
+            metrics::format_elapsed(model.shared.now.ms_since(op.since))
         };
-        spans.extend([
-            Span::styled(prose::clip(&text, max_op_width), theme.info),
-            Span::raw("  "),
-        ]);
+        let command = prose::clip(&command, max_op_width - prose::width(&state) - 3);
+        spans.push(span!(theme.info; "{} {command} {state}  ", spinner_frame(model.shared.now)));
     }
     spans
 }
@@ -471,9 +485,15 @@ fn describe_lease(model: Model) -> Option<String> {
 /// Badges for the faults, then for the other problems and for the warnings: as many as fit into
 /// `badges_width`. Together with the number of the others, they take at most `max_total_width` columns.
 fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_width: usize) -> Vec<Span<'static>> {
-    let faults = model.lab_faults();
+    let hides_faults = model.shared.script.as_ref().is_some_and(Script::hides_faults);
+    let faults = if hides_faults { Vec::new() } else { model.lab_faults() };
     let findings = model.badges();
     if faults.is_empty() && findings.is_empty() {
+        // There may be a fault or a warning that isn't shown.
+        if hides_faults {
+            return Vec::new();
+        }
+
         let none = span!(theme.dim; "no faults  ");
         return if model.shared.stage == LabStage::Live {
             vec![none]
@@ -509,11 +529,14 @@ fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_widt
         let rest = faults.len() - i;
         let rest_note = format!("and {rest} more  ");
         let reserved = if rest > 1 { rest_note.len() } else { 0 };
-        let free = badges_width
+        // The first badge may take all the space, and may leave out its details.
+        let max_width = if i == 0 { max_total_width } else { badges_width };
+        let free = max_width
             .min(max_total_width.saturating_sub(reserved))
             .saturating_sub(prose::width_of(&spans) + 3);
+        let shown = prose::fitting_clauses(text, free);
 
-        if prose::width(text) > free && (i > 0 || free < MIN_BADGE_WIDTH) {
+        if shown.is_empty() || (i > 0 && shown != text) {
             let number = if i > 0 {
                 rest_note
             } else {
@@ -523,7 +546,7 @@ fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_widt
             return spans;
         }
 
-        spans.extend([badge(&prose::clip(text, free), *style), Span::raw(" ")]);
+        spans.extend([badge(shown, *style), Span::raw(" ")]);
     }
 
     spans.push(Span::raw(" "));

@@ -1,4 +1,4 @@
-//! The last line: the next step, then the keys that matter now, from `bindings::TABLE`. Unavailable ones are dimmed.
+//! The last line: the next step, then the keys that matter now, from `bindings::TABLE`. It offers none that would be refused.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -21,20 +21,21 @@ type Hint = [Span<'static>; 2];
 /// The keys at the end of the line, which are shown however narrow it is.
 const LAST: [Key; 2] = [Key::Char(':'), Key::Char('q')];
 
-/// Draws the keys of `LAST`, and before them as many others as fit. Until the lab is live, only quitting is offered.
+/// The sandbox's main actions, which are shown whenever they are available: the rule editor, a write and kill.
+const MAIN: [Key; 3] = [Key::Char('s'), Key::Char('1'), Key::Char('k')];
+/// It joins them while something is wrong.
+const WHY: Key = Key::Char('Y');
+
+/// Draws the keys of `MAIN` and `LAST`, and as many others as fit. Until the lab is live, only quitting is offered.
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let is_live = model.shared.stage == LabStage::Live;
     let last_keys = if is_live { &LAST[..] } else { &LAST[1..] };
-    let last: Vec<Span> = last_keys
-        .iter()
-        .filter_map(|key| binding_for(*key))
-        .flat_map(|row| widgets::key_hint(row.keys[0], row.label, &view.theme))
-        .collect();
+    let last: Vec<Span> = hints_for(last_keys, model, view).flatten().collect();
 
     // The two blanks after the last key may be cut off.
     let available = (usize::from(area.width) + 2).saturating_sub(prose::width_of(&last));
     let mut line = if is_live {
-        widgets::hint_line(live_hints(area.width, model, view), available)
+        widgets::hint_line(live_hints(available, model, view), available)
     } else {
         widgets::hint_line(std::iter::empty(), available)
     };
@@ -42,15 +43,30 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::line(buf, area, line);
 }
 
-/// The hints of a live lab, the most important first. Those from the table are built only when they are asked for,
-/// because checking whether a key is available takes time.
-fn live_hints(width: u16, model: Model, view: &View) -> impl Iterator<Item = Hint> {
+/// The hints for those of these keys that are available.
+fn hints_for(keys: &[Key], model: Model, view: &View) -> impl Iterator<Item = Hint> {
+    let rows = keys.iter().filter_map(|key| binding_for(*key));
+    rows.filter_map(move |row| binding_hint(row, model, view))
+}
+
+/// The hints of a live lab for so many columns, the most important first. Those from the table are built only when they
+/// are asked for, because checking whether a key is available takes time.
+fn live_hints(available: usize, model: Model, view: &View) -> impl Iterator<Item = Hint> {
     let theme = &view.theme;
     let script = model.shared.script.as_ref();
     let steps = next_steps(model);
     let keys_of_lesson = script
         .map(|script| lesson_keys(script, model, view))
         .unwrap_or_default();
+
+    let mut main_keys = Vec::new();
+    if script.is_none() {
+        main_keys.extend(MAIN.iter().filter(|key| steps.iter().all(|step| step.key != **key)));
+        if !model.lab_faults().is_empty() || !model.badges().is_empty() {
+            main_keys.push(WHY);
+        }
+    }
+    let main: Vec<Hint> = hints_for(&main_keys, model, view).collect();
 
     let mut hints = Vec::new();
     if view.zoom {
@@ -72,6 +88,12 @@ fn live_hints(width: u16, model: Model, view: &View) -> impl Iterator<Item = Hin
     if arrows_select && !steps.iter().any(|step| needs_selection(step, model, view)) {
         hints.push(arrows("node", theme));
     }
+
+    let width_of = |hints: &[Hint]| prose::width_of(hints.as_flattened());
+    while !hints.is_empty() && width_of(&hints) + width_of(&main) >= available {
+        hints.pop();
+    }
+    hints.extend(main);
     for step in steps.iter().filter(|step| !step.repairs) {
         hints.push(step_hint(step, model, view));
     }
@@ -82,6 +104,7 @@ fn live_hints(width: u16, model: Model, view: &View) -> impl Iterator<Item = Hin
     let is_listed = |row: &&KeyBinding| {
         let key = row.keys[0];
         let is_elsewhere = LAST.contains(&key)
+            || main_keys.contains(&key)
             || row.continues_lesson()
             || steps.iter().any(|step| step.key == key)
             || keys_of_lesson.iter().any(|(listed, _)| *listed == key);
@@ -98,23 +121,14 @@ fn live_hints(width: u16, model: Model, view: &View) -> impl Iterator<Item = Hin
 
     let from_table = rows
         .into_iter()
-        .filter_map(move |(_, row)| binding_hint(row, width, model, view));
+        .filter_map(move |(_, row)| binding_hint(row, model, view));
     hints.into_iter().chain(from_table)
 }
 
-/// The hint for a row of the table. An unavailable key is dimmed on a wide screen, and left out on a narrow one.
-fn binding_hint(row: &KeyBinding, width: u16, model: Model, view: &View) -> Option<Hint> {
+/// The hint for a row of the table; None if its key would be refused.
+fn binding_hint(row: &KeyBinding, model: Model, view: &View) -> Option<Hint> {
     let is_available = row.unavailable_reason(model, view).is_none();
-    if !is_available && width < 120 {
-        return None;
-    }
-
-    let hint = widgets::key_hint(row.keys[0], &row.label(model, view), &view.theme);
-    if is_available {
-        Some(hint)
-    } else {
-        Some(hint.map(|span| span.style(view.theme.dim.dim())))
-    }
+    is_available.then(|| widgets::key_hint(row.keys[0], &row.label(model, view), &view.theme))
 }
 
 fn arrows(label: &str, theme: &Theme) -> Hint {

@@ -11,6 +11,7 @@ use crate::widgets::{skip_top_rows, top_rows};
 pub(crate) mod lesson;
 mod sandbox;
 mod shell;
+mod without_panels;
 
 /// Below this width and height the screen says so instead of drawing.
 pub(crate) const MIN_SIZE: (u16, u16) = (60, 16);
@@ -146,7 +147,9 @@ impl PaneAllocator<'_> {
         let view = self.view;
         let has_lesson = view.has_lesson(self.model);
 
-        if view.large && has_lesson {
+        if view.hides_panels(self.model) {
+            self.lay_out_without_panels(body);
+        } else if view.large && has_lesson {
             // The lesson's text, choices and hints belong to the large sentence.
             if body.height >= 20 {
                 self.lay_out_lesson(body);

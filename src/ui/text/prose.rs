@@ -35,6 +35,24 @@ pub(crate) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, m
     texts.into_iter().find(|text| width(text.as_ref()) <= max_width)
 }
 
+/// As many whole words of a label as fit, without a `+` at the end: a clipped number would read as another one.
+pub(crate) fn fitting_words(text: &str, max_width: usize) -> &str {
+    let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
+    let beginnings = ends.rev().map(|end| text[..end].trim_end_matches(" +"));
+    first_fitting(beginnings, max_width).unwrap_or_default()
+}
+
+/// As many whole sentences and clauses of a text as fit; empty if not even the first does.
+pub(crate) fn fitting_clauses(text: &str, max_width: usize) -> &str {
+    // What precedes a colon often says little by itself, so that is the last choice.
+    let ends = text.rmatch_indices(['.', ';', ',']).chain(text.rmatch_indices(':'));
+    let beginnings = ends
+        .filter(|(at, _)| text[at + 1..].starts_with(' '))
+        .map(|(at, _)| &text[..at])
+        .filter(|beginning| beginning.matches('(').count() == beginning.matches(')').count());
+    first_fitting(std::iter::once(text).chain(beginnings), max_width).unwrap_or_default()
+}
+
 /// Keeps the first `max_lines`, which must be at least one. If others are left out, the last one ends in `…`.
 pub(crate) fn truncate_lines(lines: &mut Vec<Line<'static>>, max_lines: usize, width: usize) {
     if lines.len() > max_lines {
@@ -190,6 +208,20 @@ mod tests {
 
     fn plain(lines: &[Line<'_>]) -> Vec<String> {
         lines.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_text_is_shortened_by_whole_clauses() {
+        let text = "promote s1: it has FIRST 1 (p, s2), so commits wait. Start p";
+        for (width, expected) in [
+            (60, text),
+            (59, "promote s1: it has FIRST 1 (p, s2), so commits wait"),
+            (50, "promote s1: it has FIRST 1 (p, s2)"),
+            (33, "promote s1"),
+            (9, ""),
+        ] {
+            assert_eq!(fitting_clauses(text, width), expected);
+        }
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub enum Confirmation {
     Next(String),
     /// Whether to give up the open task.
     GiveUp,
+    /// Whether to resume the lesson at this chapter, counted from 0.
+    Resume(usize),
 }
 
 #[derive(Debug)]
@@ -79,6 +81,7 @@ impl ConfirmWindow {
             Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) | Confirmation::GiveUp => {
                 vec![('y', "yes, do it"), ('n', "no")]
             }
+            Confirmation::Resume(_) => vec![('y', "yes, resume there"), ('n', "no, start at the beginning")],
             Confirmation::Quit if model.shared.stage == LabStage::Live => {
                 let mut answers = vec![
                     ('d', "destroy the lab"),
@@ -107,6 +110,7 @@ impl ConfirmWindow {
             }
             (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
             (Confirmation::GiveUp, 'y') => Some(Intent::Play(Playback::GiveUp)),
+            (Confirmation::Resume(chapter), 'y') => Some(Intent::Play(Playback::Resume(*chapter))),
             (Confirmation::Quit, 'd') => Some(Intent::Quit(QuitMode::Destroy)),
             (Confirmation::Quit, 'k') => Some(Intent::Quit(QuitMode::Keep)),
             (Confirmation::Quit, 'b') => Some(Intent::Quit(QuitMode::Start)),
@@ -123,6 +127,14 @@ impl ConfirmWindow {
                 (format!("Lesson {next} now?"), text.to_owned())
             }
             Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
+            Confirmation::Resume(chapter) => {
+                let found = model.shared.lesson().and_then(|script| script.chapters().nth(*chapter));
+                let name = found.map_or("", |(_, name)| name);
+                let text = format!(
+                    "Last time you left this lesson in the chapter \"{name}\". The lab can repeat the earlier steps for you."
+                );
+                ("Resume the lesson?".to_owned(), text)
+            }
             Confirmation::Quit if model.shared.stage != LabStage::Live => {
                 let text = "The lab is not up. Everything created so far is removed.";
                 ("Quit?".to_owned(), text.to_owned())

@@ -178,9 +178,15 @@ fn draw_step(buf: &mut Buffer, area: Rect, at: usize, step: &Step, selected: boo
         StepState::Coming => (" ", theme.dim, theme.dim),
     };
 
+    // The lesson's panel counts only texts.
+    let number = if step.is_text() {
+        script.page_number_of_step(at).to_string()
+    } else {
+        String::new()
+    };
     let cells = [
         Cell::new(1, glyph, glyph_style),
-        Cell::right_aligned(4, (at + 1).to_string(), theme.dim),
+        Cell::right_aligned(4, number, theme.dim),
         Cell::new(7, word, theme.dim),
         Cell::new(area.width.saturating_sub(17), &text, text_style),
     ];
@@ -192,7 +198,9 @@ fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: St
     let is_open = matches!(state, StepState::Coming | StepState::Current);
     let detail = script.results.get(step_index).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
-        StepKind::Reveal(question_index) if is_open => format!("to step {}", question_index + 1),
+        StepKind::Reveal(question_index) if is_open => {
+            format!("to text {}", script.page_number_of_step(*question_index))
+        }
         StepKind::Reveal(_) => detail.to_owned(),
         StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
         StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),

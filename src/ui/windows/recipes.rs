@@ -11,7 +11,7 @@ use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{scroll_from_top, wrapped_index};
 
-/// Columns and lines of the window: every shipped recipe fits.
+/// Columns and lines of the window: every shipped recipe but `patroni-config` fits.
 const SIZE: (u16, u16) = (80, 21);
 
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
-use crate::windows::cursor::{node_at_offset, scroll_from_top};
+use crate::windows::cursor::scroll_from_top;
 use crate::windows::input_line::InputLine;
 
 /// The greatest width of a column of the result.
@@ -114,7 +114,7 @@ impl Window for SqlWindow {
             }
             Key::Up => self.recall_from_history(self.back + 1, model, view),
             Key::Down => self.recall_from_history(self.back.saturating_sub(1), model, view),
-            Key::Tab => self.node = node_at_offset(model, &self.node, 1),
+            Key::Tab => self.node = next_node_of_any_group(model, &self.node),
             _ if self.input.key(key) => {}
             _ => scroll_from_top(&mut self.scroll, key),
         }
@@ -129,6 +129,18 @@ impl Window for SqlWindow {
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }
+}
+
+/// The node after this one, among those of the group and the primaries of the other groups.
+fn next_node_of_any_group(model: Model, current: &NodeName) -> NodeName {
+    let others = model
+        .shared
+        .primaries
+        .values()
+        .filter(|name| model.node(name).is_none());
+    let nodes: Vec<&NodeName> = model.node_names().chain(others).collect();
+    let next = nodes.iter().position(|name| *name == current).map_or(0, |at| at + 1);
+    nodes.get(next).or(nodes.first()).copied().unwrap_or(current).clone()
 }
 
 /// Who answered, with its notices and its error.

@@ -1,7 +1,7 @@
 //! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a
 //! beginner makes mistakes first.
 
-use super::learner::Act::{Command, Key, Retry, Sees, Shell, TypesOutside};
+use super::learner::Act::{Command, Instead, Key, Retry, Sees, Shell, TypesOutside};
 use super::learner::{Act, Detour, play};
 use crate::support::env::Backend;
 use crate::support::patroni;
@@ -32,9 +32,9 @@ const BY_HAND: &[Detour] = &[
         &[
             Shell("s1", "psql -c 'CREATE ROLE replicator LOGIN REPLICATION'"),
             Sees("this is s1's shell"),
-            Sees("the role is on s1, but s1 will log in to p"),
+            Sees("The role is on s1, but s1 will log in to p"),
             Shell("p", "psql -c 'CREATE ROLE replicator LOGIN'"),
-            Sees("the role replicator lacks REPLICATION"),
+            Sees("The role replicator lacks REPLICATION"),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
         ],
     ),
@@ -45,7 +45,7 @@ const BY_HAND: &[Detour] = &[
                 "p",
                 "echo 'host replication replicator all scram-sha-256' >> pg_hba.conf; pg_ctl reload",
             ),
-            Sees("the line went to ~/pg_hba.conf"),
+            Sees("The line went to ~/pg_hba.conf"),
             Shell(
                 "p",
                 "cp $PGDATA/pg_hba.conf saved; echo 'host replication replicator' >> $PGDATA/pg_hba.conf",
@@ -87,7 +87,7 @@ const BY_HAND: &[Detour] = &[
         "pgpass",
         &[
             Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D copy -c fast"),
-            Sees("the copy is in ~/copy"),
+            Sees("The copy is in ~/copy"),
             Shell("s1", "rm -r copy"),
         ],
     ),
@@ -181,13 +181,7 @@ const DIVERGED: &[Detour] = &[
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
-    (
-        "rejoin s2",
-        &[
-            Shell("s2", "pg_ctl start"),
-            Sees("s2 doesn't start, because it is not rewound yet"),
-        ],
-    ),
+    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("not rewound yet")]),
 ];
 
 const FULL_DISK: &[Detour] = &[
@@ -204,7 +198,7 @@ const NOT_A_BACKUP: &[Detour] = &[
         "backup",
         &[
             Shell("p", "pg_basebackup -D b1 -c fast"),
-            Sees("the backup is in ~/b1"),
+            Sees("The backup is in ~/b1"),
             Shell("p", "rm -r b1"),
         ],
     ),
@@ -215,7 +209,7 @@ const NOT_A_BACKUP: &[Detour] = &[
                 "p",
                 r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'"; pg_ctl reload"#,
             ),
-            Sees("you have set the delay on p, but this step is for s2"),
+            Sees("You have set the delay on p, but this step is for s2"),
             Shell(
                 "p",
                 "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload",
@@ -228,7 +222,7 @@ const NOT_A_BACKUP: &[Detour] = &[
         "replay pause",
         &[
             Shell("s1", "psql -c 'SELECT pg_wal_replay_pause()'"),
-            Sees("you have paused replay on s1"),
+            Sees("You have paused replay on s1"),
             Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
         ],
     ),
@@ -251,7 +245,7 @@ const PUBLICATION: &[Detour] = &[
         "sql a ALTER TABLE orders ADD",
         &[
             Shell("b", "psql -c 'ALTER TABLE orders ADD price int'"),
-            Sees("b has the column, but this step is for a"),
+            Sees("b has the column, but this step is for server a"),
             Shell("b", "psql -c 'ALTER TABLE orders DROP price'"),
         ],
     ),
@@ -264,9 +258,9 @@ const BUILD_A_STANDBY: &[Detour] = &[
             Key("f"),
             Sees("use the shell and SQL"),
             Shell("p", r#"psql -c "CREATE ROLE replicator REPLICATION""#),
-            Sees("the role replicator lacks LOGIN"),
+            Sees("The role replicator lacks LOGIN"),
             Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
-            Sees("the role replicator lacks REPLICATION"),
+            Sees("The role replicator lacks REPLICATION"),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
             Shell(
                 "p",
@@ -275,13 +269,19 @@ const BUILD_A_STANDBY: &[Detour] = &[
             Sees("pg_hba.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
             Sees("the database all, which doesn't include replication"),
+            Shell(
+                "p",
+                "echo 'host replication replicator all md5' > $PGDATA/pg_hba.conf; pg_ctl reload",
+            ),
+            Sees("You overwrote pg_hba.conf"),
+            Shell("p", "cat ~/hba.orig >> $PGDATA/pg_hba.conf; pg_ctl reload"),
         ],
     ),
     (
         "Copy p",
         &[
             Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -c fast"),
-            Sees("the copy has no standby.signal"),
+            Sees("The copy has no standby.signal"),
             Shell("s1", "rm -r $PGDATA"),
         ],
     ),
@@ -292,14 +292,14 @@ const BUILD_A_STANDBY: &[Detour] = &[
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#,
             ),
-            Sees("the rule is set on s1, but only the primary p uses it"),
+            Sees("You have set synchronous_standby_names on s1, but only the primary p uses it"),
             Shell(
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#,
             ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
-            Sees("all commits wait: the standby calls itself s1"),
+            Sees("The setting matches no standby, so all commits wait"),
         ],
     ),
 ];
@@ -339,9 +339,9 @@ const SUBSCRIBE: &[Detour] = &[
         "Publish the table",
         &[
             Shell("b", "psql -c 'CREATE USER replicator REPLICATION'"),
-            Sees("the role is on b, but b will log in to a"),
+            Sees("The role is on b, but b needs it to log in to server a"),
             Shell("a", "psql -c 'CREATE USER replicator REPLICATION'"),
-            Sees("the role replicator may not read products yet"),
+            Sees("The role replicator may not read products yet"),
             Shell("a", "psql -c 'DROP ROLE replicator'"),
         ],
     ),
@@ -359,7 +359,7 @@ const SUBSCRIBE: &[Detour] = &[
         "Watch a change",
         &[
             Shell("b", r#"psql -c "UPDATE products SET name = 'coffee' WHERE id = 1""#),
-            Sees("you have changed the row on b, and nothing goes back to a"),
+            Sees("You have changed the row on b, but nothing goes back to server a"),
         ],
     ),
 ];
@@ -369,7 +369,7 @@ const DROPPED_TABLE: &[Detour] = &[
         "Restore to before",
         &[
             Shell("r", "mkdir -p $PGDATA; cp -a $BACKUPS/b1 $PGDATA"),
-            Sees("the backup is in $PGDATA/b1"),
+            Sees("The backup is in $PGDATA/b1"),
             Shell("r", "rm -r $PGDATA; cp -a $BACKUPS/b1 $PGDATA; touch recovery.signal"),
             Sees("recovery.signal is in ~"),
             Shell(
@@ -459,6 +459,47 @@ const RESTART_ALL: &[Detour] = &[
     ),
 ];
 
+const ORDER_OF_CHECKS: &[Detour] = &[
+    (
+        "Repair s1",
+        &[
+            Key("L"),
+            Sees("this task gives you only the shells"),
+            Shell(
+                "s1",
+                "echo \"primary_conninfo = 'host=$P_HOST port=1'\" >> $PGDATA/postgresql.auto.conf",
+            ),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Shell("s1", "sed -i '$d' $PGDATA/postgresql.auto.conf; pg_ctl reload"),
+            Sees("s1 doesn't stream yet"),
+        ],
+    ),
+    (
+        "Let s2 catch up",
+        &[
+            Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
+            Sees("Replay on s2 is still paused"),
+        ],
+    ),
+];
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn a_turn_accepts_another_way_to_its_effect() {
+    const RULE: &str = r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#;
+    const OTHER_WAYS: &[(&str, Detour)] = &[
+        (
+            "01",
+            ("SELECT words", &[Instead("s1", "psql -c 'select * from greeting'")]),
+        ),
+        ("08", ("sync first 1", &[Instead("p", RULE)])),
+        ("25", ("CHECKPOINT", &[Instead("p", "psql -c checkpoint")])),
+    ];
+    for (lesson, detour) in OTHER_WAYS {
+        play(Backend::Process, lesson, &[*detour]);
+    }
+}
+
 macro_rules! lessons {
     ($($name:ident: $lesson:literal, $detours:expr, $backends:tt;)*) => {
         const PLAYED: &[(&str, &[Detour])] = &[$(($lesson, $detours)),*];
@@ -530,18 +571,16 @@ lessons! {
     lesson_68: "68", NO_FAILOVER, [under_patroni];
     lesson_69: "69", RESTART_ALL, [under_patroni];
     lesson_70: "70", HAPROXY, [under_patroni];
+    lesson_71: "71", ORDER_OF_CHECKS, [as_processes, in_docker_18];
 }
 
 #[lab_test]
 fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
     for (name, _) in replab_scenario::SHIPPED {
         let is_core = replab_scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
-        let is_shell_exercise = replab_scenario::load(name)
-            .unwrap()
-            .script
-            .steps
-            .iter()
-            .any(|step| step.shell_only);
+        // A drill doesn't guide its learner.
+        let script = replab_scenario::load(name).unwrap().script;
+        let is_shell_exercise = script.drill.is_none() && script.steps.iter().any(|step| step.shell_only);
 
         let detours = PLAYED
             .iter()

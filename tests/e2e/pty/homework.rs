@@ -5,7 +5,9 @@ use std::fs;
 use std::process::Command;
 
 use rustix::process::Signal;
+use serde_json::{Value, json};
 
+use super::shell_pane::LEAVE;
 use super::{ExitMethod, SMALL, end, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{Terminal, number_after};
@@ -56,7 +58,7 @@ fn answer(terminal: &mut Terminal, key: &str) {
 /// From the answer to the task, and through so many hints.
 fn open_task(terminal: &mut Terminal, hints: usize) {
     terminal.keys(" ");
-    terminal.until_text("H: a hint");
+    terminal.until_text("H for a hint");
     for hint in &["Which server do the commits wait for?", "starts a server"][..hints] {
         terminal.keys("H");
         terminal.until_text(hint);
@@ -217,7 +219,7 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     );
     answer(&mut fay, "2");
     fay.keys(" ");
-    fay.until_text("H: give up");
+    fay.until_text("H to give up");
     fay.command("sql p SHOW data_directory");
     fay.until_text("p answers");
     fay.keys("H");
@@ -276,4 +278,41 @@ fn lessons_from_the_start_screen_are_handed_in_automatically() {
         "{grades}"
     );
     assert_eq!(student["hand_ins"][0]["flags"], serde_json::json!([]));
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn a_drill_is_graded_by_the_variant_of_its_seed() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    // The fifth cause is right.
+    for (name, choice) in [("Ada", "5"), ("Ben", "1")] {
+        let out = env.path().join(format!("{name}.replab")).display().to_string();
+        let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
+        let mut terminal = Terminal::start(&env, &words, SMALL);
+        terminal.until_text("H for a hint");
+        terminal.keys("$");
+        terminal.until_text("▸Shell on p ");
+        terminal.keys("psql -h $S1_HOST -p $S1_PORT -c 'ALTER SYSTEM RESET recovery_min_apply_delay' \\\r");
+        terminal.keys("-c 'SELECT pg_reload_conf()'\r");
+        terminal.until_text("What was the cause?");
+        terminal.keys(LEAVE);
+        terminal.until_no("F12 leaves");
+        terminal.keys(choice);
+        terminal.until_text("was one hour on s1");
+        leave(&env, &mut terminal);
+    }
+
+    let grades: Value = serde_json::from_str(&teacher(&env, "grade Ada.replab Ben.replab --json")).unwrap();
+    for (student, points) in [(0, 2), (1, 1)] {
+        let hand_in = &grades["students"][student]["hand_ins"][0];
+        assert_eq!(hand_in["flags"], json!([]));
+        assert_eq!(hand_in["learner"]["points"], points);
+        assert_eq!(
+            hand_in["learner"]["drill"],
+            json!({"seed": 5, "variant": "apply-delay"})
+        );
+    }
 }

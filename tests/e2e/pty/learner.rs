@@ -19,6 +19,8 @@ const DOWN: &str = "\x1b[B";
 pub enum Act {
     /// Types a command in a node's shell, and waits for its end.
     Shell(&'static str, &'static str),
+    /// Like [`Act::Shell`], in place of the turn's own commands.
+    Instead(&'static str, &'static str),
     /// Presses this key outside the shell.
     Key(&'static str),
     /// Types a shell command outside the shell, which the screen must point out.
@@ -314,7 +316,10 @@ impl<S: Screen> Learner<S> {
         self.wait_for_lesson("the next turn", |screen| {
             turn_on(screen).is_some_and(|turn| turn != last_turn)
         });
-        self.take_detours(first_command);
+        let acts = self.take_detours(first_command);
+        if acts.iter().any(|act| matches!(act, Act::Instead(..))) {
+            return;
+        }
 
         let screen = self.terminal.text();
         if screen.contains("By hand") || !shown_commands(&screen).is_empty() {
@@ -337,22 +342,24 @@ impl<S: Screen> Learner<S> {
 
         if !goal.shell_only {
             self.leave_shell();
-            self.terminal.until_text("H: a solution");
+            self.terminal.until_text("H for a solution");
             self.terminal.keys("H");
         }
     }
 
-    fn take_detours(&mut self, step: &str) {
-        while let Some(at) = self.detours.iter().position(|(words, _)| step.contains(words)) {
-            for act in self.detours.remove(at).1 {
-                self.act(*act);
-            }
+    /// Returns what was done.
+    fn take_detours(&mut self, step: &str) -> Vec<Act> {
+        let detours = self.detours.extract_if(.., |(words, _)| step.contains(*words));
+        let acts: Vec<Act> = detours.flat_map(|(_, acts)| acts).copied().collect();
+        for act in &acts {
+            self.act(*act);
         }
+        acts
     }
 
     fn act(&mut self, act: Act) {
         match act {
-            Act::Shell(node, command) => {
+            Act::Shell(node, command) | Act::Instead(node, command) => {
                 self.enter_any_shell(node);
                 self.run(command);
             }

@@ -335,9 +335,39 @@ fn the_last_hint_of_the_released_file_44_works_without_consent() {
         "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml"
     );
     let mut terminal = Terminal::start(&env, &["play", file], SMALL);
-    terminal.until_text("H: a hint");
+    terminal.until_text("H for a hint");
     terminal.command("sql p SELECT pg_drop_replication_slot('reports')");
     terminal.command("sql p SELECT disk_alarm()");
     terminal.until_text("The alarm is quiet");
     leave(&env, &mut terminal);
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    let second_chapter = "· The synchronous standby stops";
+    let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
+    terminal.until_text("Space  continues");
+    terminal.keys("]");
+    terminal.until("the chapter's text", |s| {
+        (s.contains(second_chapter) && stop(s).is_some()).then_some(())
+    });
+    leave(&env, &mut terminal);
+
+    let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
+    terminal.until_text("Resume the lesson?");
+    terminal.keys("y");
+    terminal.until_text(second_chapter);
+    play(&mut terminal, false);
+    leave(&env, &mut terminal);
+
+    let list = env.replab(&["list"]).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&list.stdout).matches('✔').count(), 1);
+    let terminal = Terminal::start(&env, &["play", "08"], LARGE);
+    let first_screen = terminal.until("the first text", |s| stop(s).map(|_| s.to_owned()));
+    assert!(!first_screen.contains("Resume the lesson?"), "{first_screen}");
 }

@@ -42,10 +42,11 @@ fn position(lesson: &Scenario) -> &'static CourseLesson {
 
 /// All recipes, each with the lessons that show or name it.
 pub fn cheat_sheet(lessons: &[Scenario]) -> String {
-    let mut text = "# Cheat sheet\n\nThe commands of [the course](course/README.md), for PostgreSQL 15 and later without replab. A test runs each recipe on plain servers.\n\n\
-                    `p$` is a shell of the user `postgres` on the host p, with PostgreSQL's programs on the `PATH`. `p=#` is `psql` there, as a superuser. \
-                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own passwords for `secret` and `admin`. \
-                    Where a service manager runs PostgreSQL, start and stop the server with it instead of `pg_ctl`. Debian and Ubuntu keep `pg_hba.conf` outside `PGDATA`: see `SHOW hba_file`.\n\n"
+    let mut text = "# Cheat sheet\n\nThe commands of [the course](course/README.md), for PostgreSQL 15 and later without replab. A test runs the recipes on plain servers, except that it installs no packages and has a stand-in for systemd.\n\n\
+                    `p$` is a shell of the user `postgres` on the host p, with PostgreSQL's programs on the `PATH`. `root@p$` is root's shell there, and `p=#` is `psql` as a superuser. \
+                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own passwords for `secret`, `admin` and `api`. \
+                    Without Patroni, if a service manager runs PostgreSQL, start and stop the server with it instead of `pg_ctl`. Debian and Ubuntu keep `pg_hba.conf` outside `PGDATA`: see `SHOW hba_file`.\n\n\
+                    Under Patroni, only Patroni may start and stop PostgreSQL, so use neither `pg_ctl` nor the distribution's `postgresql` service. To build such a cluster, follow the recipes in order from [Install Patroni and etcd](#install-patroni-and-etcd) to [Start Patroni](#start-patroni).\n\n"
         .to_owned();
     for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
         let _ = writeln!(text, "- [{title}](#{})", anchor(title));

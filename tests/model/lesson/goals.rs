@@ -7,6 +7,7 @@ use replab_model::cluster::messages::{Msg, OpOutput, Playback};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::cluster::work::verdict::Verification;
+use replab_model::lessons::script::MistakeKind;
 use replab_scenario::{Consent, Edition};
 
 use super::{Lab, name, rows};
@@ -48,6 +49,17 @@ impl Lab {
 
     fn is_done(&self) -> bool {
         self.script().current_step().is_some_and(|step| step.name == "Done")
+    }
+
+    /// The step has failed, and nothing happens until the learner accepts the rebuild.
+    fn accept_rebuild(&mut self) {
+        self.wait(60_000);
+        let mistake = self.script().mistake.as_ref().map(|mistake| &mistake.kind);
+        assert!(matches!(mistake, Some(MistakeKind::StepFailed(_))), "{mistake:?}");
+        assert_eq!(self.actions, []);
+
+        self.key(self.script().retry());
+        self.complete_reset();
     }
 
     fn refuse_sql(&mut self) {
@@ -269,15 +281,15 @@ fn sql_matches_in_any_case_outside_quotes() {
 }
 
 #[test]
-fn lab_rebuilds_once_if_its_attempt_fails_after_the_learner_has_interfered() {
+fn lab_offers_one_rebuild_if_its_attempt_fails_after_the_learner_has_interfered() {
     let interfered = || {
         let mut lab = Lab::live(&turn("do = \"sql p INSERT INTO t VALUES (1)\""), true);
         lab.asked("sql p INSERT INTO t SELECT 1");
         lab.answer(SqlResult::default());
         lab.key(Playback::Next);
         lab.refuse_sql();
-        lab.wait_ms(50);
-        lab.complete_reset();
+        lab.accept_rebuild();
+        lab.key(Playback::Next);
         lab
     };
     let mut lab = interfered();
@@ -308,8 +320,7 @@ fn opening_a_shell_counts_as_interference() {
     lab.msg(Msg::ShellOpened);
     lab.key(Playback::Next);
     lab.refuse_sql();
-    lab.wait_ms(50);
-    lab.complete_reset();
+    lab.accept_rebuild();
 }
 
 #[test]

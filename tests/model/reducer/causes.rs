@@ -296,7 +296,7 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
 
         lab.refuse_s1(NO_ENTRY, 3_000);
         assert_eq!(lab.has(finding("s1", Symptom::NotConnected), Tone::Warn), hints == 0);
-        assert_eq!(picture(&lab.model, &view(), (80, 24)).contains("pg_hba"), hints == 0);
+        assert_eq!(picture(&lab.model, &view(), (160, 45)).contains("pg_hba"), hints == 0);
 
         lab.command("why s1");
         lab.command("why");

@@ -15,7 +15,7 @@ const SMALL: (u16, u16) = (80, 24);
 
 const COMMON_COMMANDS: &[&str] = &[
     "pg_dump -t orders | psql -h p",
-    "pg_ctl restart -l ~/log",
+    "pg_ctl restart -l ~/server.log",
     "pg_ctl promote",
     "pg_basebackup -D $PGDATA -R",
     "psql -c \"SELECT pg_promote()\"",
@@ -24,12 +24,12 @@ const COMMON_COMMANDS: &[&str] = &[
     "cd $PGDATA",
     "cp -a b1 data",
     "exit",
-    "grep streaming ~/log",
+    "grep streaming ~/server.log",
     "kill 1234",
     "ls",
     "mkdir wal",
     "rm -r $PGDATA",
-    "tail ~/log",
+    "tail ~/server.log",
     "touch standby.signal",
     "vi pg_hba.conf",
     "SELECT * FROM pg_stat_replication;",

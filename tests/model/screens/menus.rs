@@ -44,7 +44,7 @@ fn the_list_of_steps_spoils_nothing() {
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");
     let asks = at(&crate::support::models::lesson_asks());
     assert!(
-        asks.contains("ask     What will the commits do?") && asks.contains("answer  to step 4"),
+        asks.contains("ask     What will the commits do?") && asks.contains("answer  to text 2"),
         "{asks}"
     );
     assert!(
@@ -223,7 +223,7 @@ fn menu() -> StartMenu {
         line: line.into(),
         minutes: number.map(|n| n + 5),
         done: number == Some(1),
-        is_core: number == Some(1),
+        on_path: (number == Some(1)).then_some((1, 13)),
         missing: None,
     };
     StartMenu {

@@ -76,10 +76,15 @@ fn orphaned() -> Lab {
 #[test]
 fn key_line_starts_with_the_next_step_and_its_key_does_it() {
     let cases = vec![
-        (models::loaded(), " ↑↓ node  z lag s1 ", "z", "replay pause s1"),
+        (
+            models::loaded(),
+            " ↑↓ node  s edit rule  1 write  k kill  z lag s1 ",
+            "z",
+            "replay pause s1",
+        ),
         (models::busy(), " z resume s2 ", "z", "replay resume s2"),
         (models::killed(), " O failover ", "O", "failover"),
-        (orphaned(), " F repoint s2  j rejoin p ", "F\n", "follow s2 s1"),
+        (orphaned(), " F repoint s2 ", "F\n", "follow s2 s1"),
         (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
     ];
 
@@ -97,6 +102,22 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
 }
 
 #[test]
+fn key_line_has_the_main_actions_and_no_refused_key() {
+    for (lab, offered, not_offered) in [
+        (models::loaded(), "s1k", "Y"),
+        (models::frozen(), "s1kY", ""),
+        (models::killed(), "Y", "k"),
+    ] {
+        for size in [(80, 24), (120, 35), (150, 42)] {
+            let line = key_line(&lab, &view(), size);
+            let is_offered = |key: char| line.split("  ").any(|hint| hint.trim().starts_with(&format!("{key} ")));
+            assert!(offered.chars().all(is_offered), "{line}");
+            assert!(!not_offered.chars().any(is_offered), "{line}");
+        }
+    }
+}
+
+#[test]
 fn a_key_that_works_on_the_selected_node_stays_with_it() {
     let line = |lab: &Lab, node| key_line(lab, &selecting(node), (80, 24));
     assert!(line(&orphaned(), "s3").starts_with(" ↑↓ select s2 to repoint "));
@@ -108,7 +129,7 @@ fn a_key_that_works_on_the_selected_node_stays_with_it() {
     assert!(line(&models::loaded(), "s2").contains("z lag s2"));
     assert!(line(&models::split_brain(), "s1").starts_with(" ↑↓ select p to kill "));
     assert!(line(&models::waiting_election(), "p").starts_with(" ↑↓ select s2 to start "));
-    let blocked = line(&models::frozen(), "p");
+    let blocked = key_line(&models::frozen(), &selecting("p"), (120, 35));
     assert!(
         blocked.contains("c cancel") && blocked.contains("B heal all") && !blocked.contains("lag"),
         "{blocked}"
@@ -282,7 +303,8 @@ fn rule_key_is_labelled_with_the_next_value() {
         ("FIRST 2 (s1, s2)", "S ANY 1"),
         ("ANY 1 (s1, s2)", "S sync off"),
     ] {
-        assert_shows(&models::live(2, rule), &view(), &[label]);
+        let line = key_line(&models::live(2, rule), &view(), (160, 45));
+        assert!(line.contains(label), "{line}");
     }
 }
 

@@ -6,6 +6,7 @@ use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 
+use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::steps::{self, Step, append, reload, run, steps, subscribe};
 use crate::support::harness::Harness;
 
@@ -136,35 +137,30 @@ fn every_row_is_provoked() {
 }
 
 cases! {
-    hba_no_entry: "hba-no-entry" on "s1",
-        run(&["shell p sed -i /replication/d $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
-    unknown_setting: "unknown-setting" on "s1", break_start_by_setting("wal_keep_segments = 64");
+    hba_no_entry: "hba-no-entry" on "s1", fault_of(STALE_REPLICA, "hba-no-entry");
+    unknown_setting: "unknown-setting" on "s1", fault_of(HANGING_COMMITS, "unknown-setting");
     ;;
     hba_reject: "hba-reject" on "s1",
         run(&["shell p sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
-    wrong_password: "wrong-password" on "s1", conninfo("password=wrong");
+    wrong_password: "wrong-password" on "s1", fault_of(STALE_REPLICA, "wrong-password");
     password_changed: "password-changed" on "s1", run(&["sql p ALTER ROLE replab_repl PASSWORD 'other'", RECONNECT]);
     no_password: "no-password" on "s1",
         steps([run(&["shell s1 chmod 644 ~/.pgpass"]), conninfo("")]);
-    no_replication_attribute: "no-replication-attribute" on "s1", new_role("LOGIN");
+    no_replication_attribute: "no-replication-attribute" on "s1", fault_of(HANGING_COMMITS, "no-replication-attribute");
     no_login_attribute: "no-login-attribute" on "s1", new_role("REPLICATION");
     no_free_wal_sender: "no-free-wal-sender" on "s1", append("p", "max_wal_senders = 0", "pg_ctl restart");
-    connection_refused: "connection-refused" on "s1", conninfo("host=127.0.0.1 port=1");
+    connection_refused: "connection-refused" on "s1", fault_of(FILLING_DISK, "connection-refused");
     unknown_host: "unknown-host" on "s1", conninfo("host=no..host");
     conninfo_syntax: "conninfo-syntax" on "s1", conninfo("primary");
     target_session_attrs: "target-session-attrs" on "s1", conninfo("target_session_attrs=standby");
     ssl_required: "ssl-required" on "s1", conninfo("sslmode=require");
-    slot_missing: "slot-missing" on "s1", reload("s1", "primary_slot_name = 'standby_1'");
+    slot_missing: "slot-missing" on "s1", fault_of(STALE_REPLICA, "slot-missing");
     error_with_logging_collector: "slot-missing" on "s1", steps([
         reload("s1", "logging_collector = on"),
         append("s1", "primary_slot_name = 'standby_1'", "pg_ctl stop && pg_ctl start"),
     ]);
     slot_active: "slot-active" on "s1", reload("s1", "primary_slot_name = 's2'");
-    wal_removed: "wal-removed" on "s1", steps([
-        append("s1", "primary_slot_name = ''", "pg_ctl stop"),
-        run(&["set wal_keep_size 0 on p", "sql p SELECT pg_drop_replication_slot('s1')", WRITE_WAL]),
-        run(&["shell s1 pg_ctl start"]),
-    ]);
+    wal_removed: "wal-removed" on "s1", fault_of(STALE_REPLICA, "wal-removed");
     slot_lost: "wal-removed" on "s1",
         run(&["stop s1", "set wal_keep_size 0 on p", "set max_slot_wal_keep_size 3MB on p", WRITE_WAL, "shell s1 pg_ctl start"]);
     other_cluster: "other-cluster" on "s1", run(&[
@@ -230,16 +226,11 @@ cases! {
         "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'replab_writer'",
     ]);
     clients_table_missing: "clients-table-missing" on "p", run(&["sql p ALTER TABLE replab.writes RENAME TO writes_old"]);
-    archive_command_fails: "archive-command-fails" on "p",
-        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'cp %p /mnt/server/archivedir/%f'"), run(&[WRITE_WAL])]);
-    archiver_ends: "archiver-ends" on "p",
-        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'no-such-program %p'"), run(&[WRITE_WAL])]);
-    archive_command_missing: "archive-command-missing" on "p",
-        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = ''"), run(&[WRITE_WAL])]);
-    column_missing: "column-missing" on "x",
-        subscribe("SELECT", "ALTER TABLE notes ADD price numeric(8, 2); INSERT INTO notes VALUES (2, 'b', 1.5)");
-    table_missing: "table-missing" on "x",
-        subscribe("SELECT", "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)");
+    archive_command_fails: "archive-command-fails" on "p", fault_of(FILLING_DISK, "archive-command-fails");
+    archiver_ends: "archiver-ends" on "p", fault_of(FILLING_DISK, "archiver-ends");
+    archive_command_missing: "archive-command-missing" on "p", fault_of(FILLING_DISK, "archive-command-missing");
+    column_missing: "column-missing" on "x", fault_of(MISSING_ROWS, "column-missing");
+    table_missing: "table-missing" on "x", fault_of(MISSING_ROWS, "table-missing");
     copy_not_permitted: "copy-not-permitted" on "x", steps([
         subscribe("SELECT", "GRANT SELECT ON notes TO replab_repl"),
         run(&[
@@ -257,7 +248,7 @@ cases! {
         subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey", "UPDATE notes SET note = 'new'");
     replica_identity_differs: "replica-identity-differs" on "x",
         subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey, ADD PRIMARY KEY (id, note)", "UPDATE notes SET note = 'new'");
-    duplicate_key: "duplicate-key" on "x", subscribe("INSERT INTO notes VALUES (2, 'own')", "INSERT INTO notes VALUES (2, 'b')");
+    duplicate_key: "duplicate-key" on "x", fault_of(MISSING_ROWS, "duplicate-key");
     duplicate_key_in_copy: "duplicate-key-in-copy" on "x", {
         let tags = "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)";
         steps([subscribe(tags, tags), run(&["shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"])])

@@ -5,6 +5,7 @@ use replab_model::cluster::log::known_errors::Remedy;
 use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::{Lab, Node};
 
+use super::drills::{MISSING_ROWS, setup_of};
 use super::{findings, screen, until_cause, until_healthy};
 use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, finding};
@@ -38,15 +39,7 @@ pub(super) fn reload(node: &str, line: &str) -> Vec<Step> {
 
 /// Makes the new server x subscribe to all tables of p's database `shop`, where both have a table `notes`.
 pub(super) fn subscribe(on_subscriber: &str, on_publisher: &str) -> Vec<Step> {
-    let table = "CREATE TABLE notes (id int PRIMARY KEY, note text)";
-    let connection = "host=$P_HOST port=$P_PORT dbname=shop user=replab";
-    let mut steps = run(&[
-        "add x fresh",
-        &format!("shell p createdb shop && psql shop -c '{table}' -c 'CREATE PUBLICATION pub FOR ALL TABLES'"),
-        &format!("shell x psql -c '{table}' -c \"CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION pub\""),
-        "shell p psql shop -c 'INSERT INTO notes VALUES (1, current_user)'",
-        "shell x until psql -Atc \"SELECT srsubstate FROM pg_subscription_rel\" | grep r; do sleep 0.1; done",
-    ]);
+    let mut steps = setup_of(MISSING_ROWS);
     steps.extend(run(&[
         &format!("shell x psql -v ON_ERROR_STOP=1 -c \"{on_subscriber}\""),
         &format!("shell p psql -v ON_ERROR_STOP=1 shop -c \"{on_publisher}\""),

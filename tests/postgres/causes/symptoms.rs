@@ -10,6 +10,7 @@ use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::symptom::Symptom;
 
+use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::known_errors::WRITE_WAL;
 use super::steps::{Step, append, assert_works, check, play, reload, run, steps, subscribe, type_in};
 use super::{findings, until_cause, until_healthy};
@@ -29,18 +30,13 @@ fn in_background(node: &str, script: &str) -> Vec<Step> {
     )])
 }
 
-/// Lets p's `archive_command` hang until the file `~/go` exists.
+/// Lets p's `archive_command` hang until [`RELEASE_ARCHIVER`].
 fn hang_archiver() -> Vec<Step> {
-    steps([
-        run(&["archive on", "restart p"]),
-        reload(
-            "p",
-            "archive_command = 'until test -e $HOME/go; do sleep 0.2; done; cp %p $ARCHIVE/%f'",
-        ),
-        run(&[WRITE_WAL]),
-        vec![Step::Until("p", "archive-command-hangs")],
-    ])
+    let cause = "archive-command-hangs";
+    steps([fault_of(FILLING_DISK, cause), vec![Step::Until("p", cause)]])
 }
+
+const RELEASE_ARCHIVER: &str = "shell p rm ~/ship-wal.lock";
 
 /// Lets a transaction on s1 read a table, and then runs these statements on p.
 fn conflict(isolation: &str, on_primary: &[&str]) -> Vec<Step> {
@@ -96,18 +92,18 @@ async fn check_case(mut harness: Harness, (node, symptom, cause): (&str, Symptom
 }
 
 cases! {
-    query_holds_up_replay: ("s1", Symptom::NotReplaying, "recovery-conflict"),
-        conflict("REPEATABLE READ", &["sql p UPDATE public.stock SET n = n + 1", "sql p VACUUM public.stock"]);
+    query_holds_up_replay: ("s1", Symptom::NotReplaying, "recovery-conflict"), fault_of(STALE_REPLICA, "recovery-conflict");
     ;;
+    reloaded_hba_file_refuses_only_new_connections: ("p", Symptom::NoLogin, "hba-no-entry-for-clients"),
+        run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
     lock_holds_up_replay: ("s1", Symptom::NotReplaying, "recovery-conflict"),
         conflict("READ COMMITTED", &["sql p ALTER TABLE public.stock ADD note text"]);
-    delayed_standby_is_behind: ("s1", Symptom::Behind, "apply-delay"), reload("s1", "recovery_min_apply_delay = 1h");
+    delayed_standby_is_behind: ("s1", Symptom::Behind, "apply-delay"), fault_of(STALE_REPLICA, "apply-delay");
     restore_command_hangs: ("s1", Symptom::NotConnected, "restore-command-hangs"), steps([
         reload("s1", "restore_command = 'until test -e $HOME/go; do sleep 0.2; done; false'"),
         run(&["sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 's1'"]),
     ]);
-    remote_apply_waits_for_a_delayed_standby: ("p", Symptom::CommitsWait, "waits-for-replay"),
-        run(&["sync first 1 (s1)", "commit remote_apply", "set recovery_min_apply_delay 1h on s1"]);
+    remote_apply_waits_for_a_delayed_standby: ("p", Symptom::CommitsWait, "waits-for-replay"), fault_of(HANGING_COMMITS, "waits-for-replay");
     receiver_reports_no_flush_position: ("p", Symptom::CommitsWait, "no-flush-position"), steps([
         // It reports one when a segment is complete.
         run(&["sql p SELECT pg_switch_wal()"]),
@@ -115,10 +111,7 @@ cases! {
         vec![Step::UntilTrue("p", "SELECT state = 'streaming' FROM pg_stat_replication WHERE application_name = 'walcopy'")],
         reload("p", "synchronous_standby_names = walcopy"),
     ]);
-    forgotten_slot_keeps_wal: ("p", Symptom::SlotKeepsWal, "slot-inactive"), run(&[
-        "sql p SELECT pg_create_logical_replication_slot('old_feed', 'pgoutput')",
-        "sql p SELECT count(pg_logical_emit_message(true, 'import', repeat('x', 1000000))) FROM generate_series(1, 20)",
-    ]);
+    forgotten_slot_keeps_wal: ("p", Symptom::SlotKeepsWal, "slot-inactive"), fault_of(FILLING_DISK, "slot-inactive");
     query_on_a_standby_holds_back_vacuum: ("p", Symptom::HoldsVacuum, "standby-feedback"), steps([
         turn_on_feedback(),
         run(&["sql s1:report BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1", USE_TRANSACTION_IDS]),
@@ -129,7 +122,7 @@ cases! {
         append("p", "primary_conninfo = 'host=$S1_HOST port=$S1_PORT user=replab_repl application_name=p'", "pg_ctl start"),
         run(&[&USE_TRANSACTION_IDS.replace("shell p", "shell s1")]),
     ]);
-    published_table_is_not_subscribed: ("x", Symptom::LacksTables, "subscription-not-refreshed"), subscribe_and_add_table();
+    published_table_is_not_subscribed: ("x", Symptom::LacksTables, "subscription-not-refreshed"), fault_of(MISSING_ROWS, "subscription-not-refreshed");
     publication_is_missing_while_nothing_is_written: ("x", Symptom::LacksTables, "publication-missing"),
         subscribe("ALTER SUBSCRIPTION sub SET PUBLICATION pub, typo WITH (refresh = false)", "SELECT");
     table_has_left_the_publication: ("x", Symptom::LacksTables, "table-not-published"), subscribe(
@@ -151,10 +144,7 @@ cases! {
     ]);
     forgotten_logical_slot_holds_back_only_the_catalogs: ("p", Symptom::HoldsVacuum, "slot-inactive"),
         run(&["sql p SELECT pg_create_logical_replication_slot('old_feed', 'pgoutput')", USE_TRANSACTION_IDS]);
-    lock_holds_up_the_apply_worker: ("x", Symptom::NotApplying, "lock"), steps([
-        subscribe("SELECT", "SELECT"),
-        run(&["sql x:report BEGIN; LOCK public.notes", "shell p psql shop -c 'INSERT INTO notes VALUES (2)'"]),
-    ]);
+    lock_holds_up_the_apply_worker: ("x", Symptom::NotApplying, "lock"), fault_of(MISSING_ROWS, "lock");
     open_transaction_holds_up_the_first_copy: ("x", Symptom::NotCopying, "lock"),
         steps([subscribe_and_add_table(), run(&[OPEN_TRANSACTION, REFRESH])]);
     base_backup_waits_for_a_checkpoint: ("p", Symptom::CopyWaits, "backup-waits-for-checkpoint"), steps([
@@ -184,16 +174,11 @@ everywhere! { WriterPlan::default();
 }
 
 async fn prepared_transaction_holds_a_lock(mut harness: Harness) {
-    let prepare = steps([
-        append("s1", "max_prepared_transactions = 2", "pg_ctl restart"),
-        append("s2", "max_prepared_transactions = 2", "pg_ctl restart"),
-        append("p", "max_prepared_transactions = 2", "pg_ctl restart"),
-        run(&["shell p psql -c \"BEGIN; LOCK replab.writes IN EXCLUSIVE MODE; PREPARE TRANSACTION 'forgotten'\""]),
-    ]);
+    let prepare = fault_of(HANGING_COMMITS, "prepared-transaction");
     let diagnosis = check(&mut harness, "prepared-transaction", "p", prepare).await;
     assert_eq!(diagnosis.state, Symptom::CommitsWait.word());
 
-    harness.psql("p", "COMMIT PREPARED 'forgotten'").await;
+    harness.psql("p", "COMMIT PREPARED 'payment-4711'").await;
     assert_works(&mut harness, "p", 0).await;
     until_healthy(&mut harness, "p").await;
     harness.close().await;
@@ -304,7 +289,7 @@ async fn switchover_is_refused_while_the_archiver_hangs(mut harness: Harness) {
     harness.try_command("switchover s1").await.unwrap_err();
     assert_eq!(harness.psql("p", IN_RECOVERY).await, "f");
 
-    harness.command("shell p touch ~/go").await;
+    harness.command(RELEASE_ARCHIVER).await;
     harness
         .until_entry(finding("p", Symptom::NotArchiving), Tone::Good)
         .await;
@@ -341,7 +326,7 @@ async fn shutdown_names_the_archiver(mut harness: Harness) {
     let diagnosis = check(&mut harness, "shutdown-waits-for-archiver", "p", stop).await;
     assert_eq!(diagnosis.state, "stopping");
 
-    harness.command("shell p touch ~/go").await;
+    harness.command(RELEASE_ARCHIVER).await;
     until_cause(&mut harness, "p", "shut-down").await;
     harness.close().await;
 }

@@ -21,6 +21,9 @@ pub struct Inspection {
     /// The enabled subscriptions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions: Vec<SubscriptionProgress>,
+    /// Why a new connection has failed since the last reload, while the open ones still work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login_error: Option<String>,
 }
 
 impl Inspection {

@@ -31,6 +31,11 @@ impl Shared {
         self.lesson().is_some_and(Script::hides_causes)
     }
 
+    /// Whether a fault would be the answer to the task on the screen.
+    pub(crate) fn hides_faults(&self) -> bool {
+        self.script.as_ref().is_some_and(Script::hides_faults)
+    }
+
     /// Whether the SQL of the lesson's current step is meant to fail, or may.
     pub(crate) fn expects_sql_error(&self) -> bool {
         self.lesson().is_some_and(Script::expects_sql_error)

@@ -150,6 +150,9 @@ impl Verification {
     /// Whether the durability guarantees held, and the reason. Shown after the losses.
     pub fn guarantee_status(&self) -> (&'static str, Option<String>) {
         match &self.verdict {
+            Verdict::Sound if self.lost > 0 && self.other_cause.is_none() => {
+                ("The settings allowed this loss", self.why_not_guaranteed())
+            }
             Verdict::Sound => ("No guarantee was broken", self.why_not_guaranteed()),
             Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
             Verdict::Broken(why) if self.lost_guaranteed > 0 => {

@@ -12,6 +12,16 @@ use crate::{Model, Node};
 /// The exit code of a server that SIGKILL has ended.
 const KILLED: i64 = 137;
 
+/// Finds a server that refuses new connections for a reason that won't pass by itself.
+pub(super) fn check_logins<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
+    if let Some(inspections) = node.inspections()
+        && let Some(why) = &inspections.last.login_error
+        && find_client_error(why).is_some_and(|known| !known.may_pass)
+    {
+        found.push(Finding::new(node, Symptom::NoLogin, Cause::ClientError(why)));
+    }
+}
+
 /// Finds a base backup, or the start of a logical slot, that waits on this node.
 pub(super) fn check_copies<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
     let Some(inspections) = node.inspections() else { return };

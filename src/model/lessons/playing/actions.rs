@@ -53,7 +53,10 @@ impl LessonRunner<'_> {
             if !self.tolerates_command_failure() {
                 return self.on_action_failed(format!("{}: {why}", joined(commands, "; ")));
             }
-            self.log_skipped_commands(commands, &why);
+            // A turn may have an error as its target.
+            if !self.current_step().has_target_state() {
+                self.log_skipped_commands(commands, &why);
+            }
         }
 
         self.move_to_command_index(self.script().progress.command_or_attempt_index() + 1, None)
@@ -164,7 +167,7 @@ impl LessonRunner<'_> {
             None if !is_learners_turn && self.suspend_if_learner_deviated() => {
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
-            None if self.rebuild_and_retry_if_learner_acted(&why) => false,
+            None if self.offer_rebuild_if_learner_acted(&why) => false,
             None => self.fail_step_and_end_lesson(why),
         }
     }

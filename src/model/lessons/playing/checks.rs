@@ -36,7 +36,7 @@ impl LessonRunner<'_> {
     /// Handles a failed check. An interactive lesson stops, as its next texts would be wrong. A headless one stops only
     /// at a failed `wait`: other checks are still useful.
     pub(super) fn on_check_failed(&mut self, evidence: CheckEvidence) -> bool {
-        if self.suspend_if_learner_deviated() || self.rebuild_and_retry_if_learner_acted(&evidence.wording) {
+        if self.suspend_if_learner_deviated() || self.offer_rebuild_if_learner_acted(&evidence.wording) {
             return false;
         }
 

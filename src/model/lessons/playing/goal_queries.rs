@@ -94,6 +94,7 @@ impl LessonRunner<'_> {
 
         let script = self.script();
         if script.is_interactive() && (script.has_open_task() || script.learner_acted) {
+            self.script_mut().goal.is_feedback_general = false;
             self.script_mut().goal.feedback = match self.poll_config_files() {
                 Some(problem) => Some(problem),
                 None => self.poll_feedback(),
@@ -171,7 +172,10 @@ impl LessonRunner<'_> {
                 continue;
             }
             sentence = match &entry.source {
-                FeedbackSource::Text(text) => Some(text.clone()),
+                FeedbackSource::Text(text) => {
+                    script.goal.is_feedback_general = entry.when.is_empty();
+                    Some(text.clone())
+                }
                 FeedbackSource::Query(query) => {
                     let run = QueryRun {
                         step: script.at,

@@ -48,6 +48,12 @@ impl LessonRunner<'_> {
         self.script_mut().mistake = Some(mistake);
     }
 
+    /// Whether the current step has failed, and waits until the learner repairs the cluster or has it rebuilt.
+    pub(super) fn has_step_failed(&self) -> bool {
+        let mistake = self.script().mistake.as_ref();
+        mistake.is_some_and(|mistake| matches!(mistake.kind, MistakeKind::StepFailed(_)))
+    }
+
     /// Whether the lesson waits for the learner, and nothing but the learner can change a server's state or role.
     fn is_only_learner_acting(&self) -> bool {
         let waits = matches!(
@@ -134,7 +140,7 @@ impl LessonRunner<'_> {
         let is_undone = match mistake.kind {
             MistakeKind::Stopped(_) => node.is_responding(),
             MistakeKind::Promoted(_) => node.is_responding() && node.is_standby(),
-            MistakeKind::Forbidden(_) => false,
+            MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => false,
         };
         if is_undone {
             self.script_mut().mistake = None;

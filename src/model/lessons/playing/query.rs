@@ -61,7 +61,7 @@ impl LessonRunner<'_> {
         if !is_only_wrong && self.current_step().may_fail {
             return self.on_query_failed(query, &why);
         }
-        if self.rebuild_and_retry_if_learner_acted(&why) {
+        if self.offer_rebuild_if_learner_acted(&why) {
             return false;
         }
 

@@ -5,7 +5,7 @@ use crate::cluster::command::Command;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Playback};
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{Jump, Step, StepProgress};
+use crate::lessons::script::{Jump, MistakeKind, Step, StepProgress};
 
 /// Handles a playback key.
 pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
@@ -87,6 +87,11 @@ impl LessonRunner<'_> {
             Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
+            Playback::Resume(chapter) => {
+                let skipped = self.script().skipped;
+                self.jump_to_chapter(chapter);
+                self.script_mut().skipped = skipped;
+            }
             Playback::Restart => self.restart(),
             Playback::Auto => self.toggle_autoplay(),
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
@@ -241,15 +246,26 @@ impl LessonRunner<'_> {
         self.log_to_journal(Tone::Plain, format!("{what} to {name}{why}"));
     }
 
-    /// A step of the lab has failed. If the learner may be the cause, the cluster is rebuilt and the step runs again; a
-    /// second failure stands. Returns whether it is rebuilt.
-    pub(super) fn rebuild_and_retry_if_learner_acted(&mut self, why: &str) -> bool {
+    /// A step of the lab has failed. If the learner may be the cause, the lesson offers to rebuild the cluster and to
+    /// run the step again; a second failure stands. Returns whether it does.
+    pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
         let may_be_learners_fault = script.by_effect && script.learner_acted && script.is_interactive();
         if !may_be_learners_fault || script.showing_solution || script.has_given_up {
             return false;
         }
 
+        if !script.asks_before_rebuild {
+            self.rebuild_and_retry(why);
+        } else if script.mistake.is_none() {
+            self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
+        }
+        true
+    }
+
+    /// What the lab did in older recordings, which must replay as they were played.
+    fn rebuild_and_retry(&mut self, why: &str) {
+        let script = self.script();
         // If the step is the learner's, they have already left it to the lab, so the jump runs it too.
         let target = if self.current_step().by_learner {
             script.at + 1
@@ -264,7 +280,6 @@ impl LessonRunner<'_> {
         self.jump_to_step(target);
         self.script_mut().skipped = skipped;
         self.script_mut().last_error = Some(why.to_owned());
-        true
     }
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.

@@ -50,10 +50,7 @@ impl LessonRunner<'_> {
         }
 
         let is_answered = script.goal.readings.iter().all(|reading| reading.answer.is_some());
-        let queries_hold = script
-            .current_goal_queries()
-            .all(|(query, reading)| query.is_met(reading));
-        is_answered.then(|| queries_hold && script.met.iter().all(|met| *met))
+        is_answered.then(|| script.is_goal_met())
     }
 
     /// Whether a command of the learner is in progress: it may only be passing through the target state. SQL doesn't

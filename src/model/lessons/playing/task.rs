@@ -1,11 +1,25 @@
 //! Tasks: learners reach the goal with their own solution. In a headless run, or if the learner asks for it, the lab
 //! runs its own solution.
 
+use crate::cluster::command::CommandOrigin;
 use crate::cluster::journal::Tone;
+use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 use crate::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
+use crate::vocabulary::text::count_with_noun;
+
+/// A count of a drill's writes that has no result is repeated after this time.
+const RECOUNT_MS: u64 = 3_000;
+
+/// Whether the primary still has the acknowledged writes.
+enum WriteCount {
+    Pending,
+    Complete,
+    /// The sentence says how many it lacks.
+    Lost(String),
+}
 
 /// Why the goal of a task can't be reached any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,12 +71,22 @@ impl LessonRunner<'_> {
         let time_limit_ms = if is_learners_attempt { u64::MAX } else { within_ms };
         let moved = match self.poll_conditions(conditions, time_limit_ms, hold_for_ms) {
             WatchResult::Pending => {
+                self.script_mut().goal.counted_at = None;
                 if self.script().has_given_up && self.is_goal_seen_unmet() {
                     self.script_mut().goal.was_missed = true;
                 }
                 return false;
             }
             WatchResult::Held(evidence) => {
+                match self.poll_writes_of_drill() {
+                    WriteCount::Pending => return false,
+                    WriteCount::Lost(why) => {
+                        self.record_mistake(MistakeKind::Forbidden(why.clone()));
+                        return self.fail_step_and_end_lesson(why);
+                    }
+                    WriteCount::Complete => {}
+                }
+
                 // After a task was given up, the steps that should have broken this goal may have failed.
                 if !self.script().has_given_up || self.script().goal.was_missed {
                     self.script_mut().record_goal_reached();
@@ -91,6 +115,39 @@ impl LessonRunner<'_> {
         script.deviating_command = None;
         script.learner_acted = false;
         moved
+    }
+
+    /// A drill isn't solved by losing acknowledged writes. Its learner can't run `verify`, so the lab does.
+    fn poll_writes_of_drill(&mut self) -> WriteCount {
+        if self.script().drill.is_none() {
+            return WriteCount::Complete;
+        }
+
+        let now = self.now();
+        let counted_at = self.script().goal.counted_at;
+        let mut lost = 0;
+        let mut is_known = counted_at.is_some();
+        for group in self.lab.iter() {
+            match &group.verification {
+                Some(read) if Some(read.asked) >= counted_at && read.evaluated => lost += read.lost,
+                _ => is_known = false,
+            }
+        }
+
+        if is_known && lost == 0 {
+            return WriteCount::Complete;
+        }
+        if is_known {
+            let writes = count_with_noun(lost, "acknowledged write");
+            return WriteCount::Lost(format!("The symptom is gone, but the repair has cost {writes}"));
+        }
+
+        let is_counting = self.lab.shared.ops.values().any(|op| op.origin == CommandOrigin::Lab);
+        if counted_at.is_none_or(|at| now.ms_since(at) >= RECOUNT_MS && !is_counting) {
+            self.script_mut().goal.counted_at = Some(now);
+            self.effects.push(Effect::Verify);
+        }
+        WriteCount::Pending
     }
 
     /// Whether a sample or an answer since the goal's start shows that it doesn't hold.

@@ -65,6 +65,9 @@ pub struct GoalProgress {
     pub is_learners_attempt: bool,
     /// Why the goal can't be reached any more.
     pub dead_end: Option<String>,
+    /// In a drill: when the lab began to count the acknowledged writes, because the rest of the goal held.
+    #[serde(default)]
+    pub counted_at: Option<Stamp>,
     /// One for each entry of the step's feedback, once it is polled.
     #[serde(default)]
     pub feedback_readings: Vec<QueryReading>,
@@ -74,6 +77,9 @@ pub struct GoalProgress {
     /// What is wrong with those files, or else the sentence of the first entry that has one.
     #[serde(default)]
     pub feedback: Option<String>,
+    /// Whether that is the sentence of an entry without a condition or a query, which says only that work is left.
+    #[serde(default)]
+    pub is_feedback_general: bool,
 }
 
 impl GoalQuery {
@@ -118,7 +124,7 @@ impl GoalQuery {
 
 impl Step {
     /// Whether it is a "Your turn" whose file says when it is done.
-    pub(crate) fn has_target_state(&self) -> bool {
+    pub fn has_target_state(&self) -> bool {
         self.by_learner && !(self.done.is_empty() && self.queries.is_empty())
     }
 }
@@ -133,6 +139,17 @@ impl Script {
     /// Whether the lesson waits for the learner to run the commands of a step.
     pub fn is_learners_turn(&self) -> bool {
         matches!(self.progress, StepProgress::AwaitingLearner(_)) && self.current_step().is_some_and(|s| s.by_learner)
+    }
+
+    /// Whether the current step describes its goal in sentences of its own.
+    pub fn has_feedback(&self) -> bool {
+        self.current_step().is_some_and(|step| !step.feedback.is_empty())
+    }
+
+    /// Whether all conditions and queries of the current goal held when they were last checked.
+    pub fn is_goal_met(&self) -> bool {
+        let mut queries = self.current_goal_queries();
+        self.met.iter().all(|is_met| *is_met) && queries.all(|(query, reading)| query.is_met(reading))
     }
 
     /// The conditions that the learner is to make true now: a task's goal, or the target state of a "Your turn".

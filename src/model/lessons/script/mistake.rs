@@ -31,6 +31,8 @@ pub enum MistakeKind {
     Promoted(NodeName),
     /// The task forbids what has happened; the sentence says what that is.
     Forbidden(String),
+    /// The current step has failed for this reason, after the learner had done something of their own.
+    StepFailed(String),
 }
 
 /// What a lesson's texts take for granted about a node.
@@ -41,11 +43,11 @@ pub enum ExpectedRole {
 }
 
 impl Mistake {
-    /// The node that it happened to, unless a task forbade it.
+    /// The node that it happened to, if it is about one.
     pub fn node(&self) -> Option<&NodeName> {
         match &self.kind {
             MistakeKind::Stopped(node) | MistakeKind::Promoted(node) => Some(node),
-            MistakeKind::Forbidden(_) => None,
+            MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => None,
         }
     }
 
@@ -57,6 +59,10 @@ impl Mistake {
                 format!("{node} is a primary now, and the lesson didn't ask you to promote it.")
             }
             MistakeKind::Forbidden(sentence) => format!("{}.", sentence.trim_end_matches('.')),
+            MistakeKind::StepFailed(why) => format!(
+                "The lesson can't continue, perhaps because of your own changes: {}.",
+                why.trim_end_matches('.')
+            ),
         }
     }
 

@@ -107,6 +107,9 @@ pub struct Step {
     /// For a task: whether earlier journal entries stay hidden until its goal is reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_journal: bool,
+    /// For a task: whether the screen has only the lesson and the shells for as long as the journal is hidden.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_panels: bool,
     /// For a task: whether the journal reports causes while it is open, and `why` is no hint.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reveals_causes: bool,

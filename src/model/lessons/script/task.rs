@@ -10,8 +10,14 @@ impl Script {
     pub(crate) fn why_task_refuses(&self, command: &Command) -> Option<String> {
         let is_learners_attempt = self.is_interactive() && !self.showing_solution;
         let is_restricted = is_learners_attempt && self.current_step().is_some_and(|step| step.shell_only);
-        (is_restricted && command.is_shortcut())
-            .then(|| "this task allows no lab commands that change the cluster: use the shell and SQL".to_owned())
+        if is_restricted && command.is_shortcut() {
+            return Some("this task allows no lab commands that change the cluster: use the shell and SQL".to_owned());
+        }
+
+        // The result of any other command could show what the hidden panels do.
+        let is_allowed = command.is_by_hand() || command.is_why();
+        (is_restricted && self.hides_panels() && !is_allowed)
+            .then(|| "this task gives you only the shells; `why` opens the panels, and counts as a hint".to_owned())
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
@@ -68,16 +74,42 @@ impl Script {
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
     pub fn first_visible_journal_entry(&self) -> usize {
-        if !self.interactive {
-            return 0;
-        }
-
-        let is_open = |task: &usize| (self.first_setup_step(*task)..=self.goal_step_of_task(*task)).contains(&self.at);
-        let mut hiding_tasks = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
-        match hiding_tasks.find(is_open) {
+        match self.task_that_hides_journal() {
             Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
             None => 0,
         }
+    }
+
+    /// The task that is being prepared or solved, if it hides the journal.
+    fn task_that_hides_journal(&self) -> Option<usize> {
+        if !self.interactive {
+            return None;
+        }
+
+        // In a drill, the question about the cause comes after the goal.
+        let last_step = |task: usize| self.goal_step_of_task(task) + usize::from(self.drill.is_some());
+        let is_open = |task: &usize| (self.first_setup_step(*task)..=last_step(*task)).contains(&self.at);
+        let mut hiding_tasks = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
+        hiding_tasks.find(is_open)
+    }
+
+    /// Whether the screen shows only the lesson and the shells. Asking `why` ends that for the task.
+    pub fn hides_panels(&self) -> bool {
+        let Some(task) = self.task_that_hides_journal() else {
+            return false;
+        };
+        let record = self.learner.steps.get(&self.goal_step_of_task(task));
+        self.steps[task].hides_panels && !record.is_some_and(|record| record.asked_why)
+    }
+
+    /// Whether the lab is breaking the cluster for a task that hides how.
+    pub fn is_preparing_in_secret(&self) -> bool {
+        self.first_visible_journal_entry() == usize::MAX
+    }
+
+    /// Whether the header shows only symptoms, because a fault would be the answer to the task.
+    pub fn hides_faults(&self) -> bool {
+        self.first_visible_journal_entry() > 0 && self.hides_causes()
     }
 
     /// Whether the causes of problems would give the answer of a task away, and the learner hasn't asked for them.

@@ -86,6 +86,10 @@ pub struct KeyBinding {
     pub handler: KeyHandler,
 }
 
+/// Why a key does nothing while a task hides the panels.
+pub(crate) const PANELS_ARE_HIDDEN: &str =
+    "this task gives you only the shells; Y opens the panels, and counts as a hint";
+
 /// A row with more keys than this is shown as a range.
 const KEYS_LISTED: usize = 4;
 
@@ -127,6 +131,7 @@ impl KeyBinding {
     /// Why the key is unavailable now; None if it is available.
     pub fn unavailable_reason(&self, model: Model, view: &View) -> Option<String> {
         match self.handler {
+            _ if self.needs_hidden_panels(model, view) => Some(PANELS_ARE_HIDDEN.to_owned()),
             KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model, &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
             KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model),
@@ -136,6 +141,28 @@ impl KeyBinding {
             KeyHandler::Send(_) if self.group == KeyCategory::Lesson => running_lesson(model).err(),
             KeyHandler::Send(_) | KeyHandler::Navigate(_) => None,
         }
+    }
+
+    /// Whether it would show what a task hides.
+    pub(crate) fn needs_hidden_panels(&self, model: Model, view: &View) -> bool {
+        const ALLOWED: [&str; 15] = [
+            "shell",
+            "why",
+            "next",
+            "answer",
+            "hint",
+            "reread",
+            "chapter",
+            "autoplay",
+            "page up",
+            "page down",
+            "back",
+            "mouse",
+            "stuck",
+            "help",
+            "quit",
+        ];
+        view.hides_panels(model) && !ALLOWED.contains(&self.label)
     }
 
     /// Its position in the hint line now: what helps at this moment comes first, and what would make it worse isn't
@@ -154,7 +181,6 @@ impl KeyBinding {
 
         match self.hint {
             0 if has('c') && model.has_blocked_commits() => FIRST,
-            0 if has('Y') && model.shared.script.is_none() && !model.badges().is_empty() => FIRST,
             0 if has('j') && is_failed_primary() => FIRST,
             _ if has('B') && model.shared.script.is_none() && !model.lab_faults().is_empty() => FIRST + 1,
             _ if has('o') && is_failed_primary() => 0,

@@ -44,7 +44,11 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     }
 
     add(Key::Char('$'), "shell");
-    if !script.shells_of_step(model).is_empty() {
+    if view.hides_panels(model) {
+        if script.has_open_task() {
+            add(Key::Char('Y'), "panels (counts as a hint)");
+        }
+    } else if !script.shells_of_step(model).is_empty() {
         add(Key::Char('L'), "logs");
     }
     if script.page_number_and_total().0 > 1 && !allows_any_key(script) {

@@ -13,6 +13,25 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
         return Vec::new();
     }
 
+    // A specific sentence of the lesson explains more than a finding, but a general one may be wrong by now.
+    let has_specific_feedback = script.goal.feedback.is_some() && !script.goal.is_feedback_general;
+    if !has_specific_feedback
+        && !script.hides_panels()
+        && script.describe_failed_start(model).is_none()
+        && let Some(side_effect) = script.side_effect(model)
+    {
+        let leave = if view.focused_shell().is_some() {
+            "Ctrl-], then "
+        } else {
+            ""
+        };
+        return vec![(false, format!("{}. {leave}Y shows why", side_effect.summary))];
+    }
+
+    if script.has_open_task() && script.has_feedback() && script.is_goal_met() {
+        return vec![(true, "That works. The lab is checking that it lasts".to_owned())];
+    }
+
     if let Some(feedback) = &script.goal.feedback {
         let mut sentences = vec![(false, feedback.clone())];
         if let Some(failure) = script.describe_failed_start(model) {

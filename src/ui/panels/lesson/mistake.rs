@@ -39,7 +39,7 @@ pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<L
 
     let alternative = match &mistake.kind {
         MistakeKind::Stopped(node) => format!(". Or start {node} again"),
-        MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) => String::new(),
+        MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => String::new(),
     };
     let text = format!(" rebuilds the lab, and you try again{alternative}");
     let badge = widgets::badge("Space", view.theme.badge_good);

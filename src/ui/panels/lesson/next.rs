@@ -67,7 +67,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         } else {
             ""
         };
-        let text = format!("`{}`{on}: {}", row.keys[0], row.help);
+        let text = format!("the key `{}`{on}: {}", row.keys[0], row.help);
         lines = badged_lines(Span::styled("Try ", theme.strong), &text, width, theme);
     }
     lines.push(progress_line(script, model, width, view));
@@ -99,6 +99,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
     {
         let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
         return prose::clipped_line(&text, theme.info, width);
+    }
+
+    if script.is_preparing_in_secret() && !matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
+    {
+        return prose::clipped_line(&format!("{spin} the lab is preparing the task"), theme.info, width);
     }
 
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
@@ -149,24 +154,28 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
 }
 
 fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
+    let shell_only = script.current_step().is_some_and(|step| step.shell_only);
+    let means = if shell_only {
+        " Press $ for a shell"
+    } else {
+        " Press $ for a shell, : for a command"
+    };
     let help = if script.has_hints_left() {
-        "   H: a hint"
+        ", H for a hint"
     } else if script.can_show_solution() {
-        "   H: a solution"
+        ", H for a solution"
     } else if script.can_give_up() {
-        "   H: give up"
+        ", H to give up"
     } else {
         ""
     };
 
-    let text = if width < 60 {
-        ""
-    } else if script.current_step().is_some_and(|step| step.shell_only) {
-        " until the goal is reached, by shell and SQL"
+    let text = if width < 70 {
+        format!(" $ for a shell{help}")
     } else {
-        " until the goal is reached   : types a command"
+        format!("{means}{help}")
     };
-    prompt_line("Your turn", text, help, theme)
+    prompt_line("Your turn", &text, "", theme)
 }
 
 fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {

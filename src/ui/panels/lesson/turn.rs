@@ -9,7 +9,7 @@ use replab_model::{Model, NodeName};
 use crate::input::bindings::instructions::instructions_for;
 use crate::panels::lesson::next::badged_lines;
 use crate::panels::shell::NEXT_SHELL_KEY;
-use crate::text::{command_lines, metrics, prose};
+use crate::text::{command_lines, prose};
 use crate::view::View;
 use crate::widgets;
 
@@ -28,6 +28,14 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         width,
         view,
     };
+    if script
+        .side_effect(model)
+        .is_some_and(|effect| effect.has_changed_history)
+    {
+        return turn
+            .instruction("the step's commands can't repair this. `Y` shows those that can, and `[` starts over");
+    }
+
     let commands = script.current_step().map_or(&[][..], Step::commands);
     let is_typed = commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some());
     if is_typed {
@@ -77,7 +85,22 @@ impl Turn<'_> {
 
     fn lab_command(&self, wanted: &Command) -> Vec<Line<'static>> {
         let mut how = instructions_for(wanted, self.model, self.view);
-        if self.view.focused_shell().is_some() {
+        if let Some(shell) = self.view.focused_shell() {
+            // A step that tests its effect accepts psql, too.
+            if let Some(sql) = wanted.sql()
+                && sql.session.is_none()
+                && self.script.current_step().is_some_and(Step::has_target_state)
+            {
+                let other_shell = if shell.node == sql.node {
+                    String::new()
+                } else {
+                    format!(" (`{NEXT_SHELL_KEY}` goes to the next shell)")
+                };
+                return self.instruction(&format!(
+                    "run this in psql on {}{other_shell}: `{}`",
+                    sql.node, sql.text
+                ));
+            }
             return self.instruction(&format!("leave the shell with `Ctrl-]`, then {how}"));
         }
 
@@ -101,7 +124,10 @@ impl Turn<'_> {
             }
         }
 
-        let count = metrics::plural(commands.len(), "command");
+        let count = match commands.len() {
+            1 => "command".to_owned(),
+            count => format!("{count} commands"),
+        };
         self.labelled(LABEL, &format!("`$` opens a shell, and shows the {count}"))
     }
 

@@ -7,6 +7,9 @@ use replab_model::{Model, NodeName};
 use crate::panels::shell::ShellScreen;
 use crate::view::{Panel, View};
 
+/// With fewer rows than this, an editor is of little use.
+const FULL_SCREEN_ROWS: u16 = 10;
+
 /// The key that a lesson waits for. It gets that key from a shell whose prompt is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpectedKey {
@@ -69,11 +72,36 @@ impl View {
             self.shell.is_used_since_text = false;
         }
 
+        // The keys that a finished lesson offers must not go to the shell.
+        let has_just_ended = script.is_over() && !self.shell.was_lesson_over;
+        self.shell.was_lesson_over = script.is_over();
+        if has_just_ended && self.focused_shell().is_some_and(ShellScreen::is_at_empty_prompt) {
+            self.leave_shell();
+        }
+
         if is_new_text || script.jump.is_some() {
             let ended = self.shell.screens.iter().filter(|screen| screen.ended.is_some());
             for node in ended.map(|screen| screen.node.clone()).collect::<Vec<_>>() {
                 self.close_shell(&node);
             }
+        }
+    }
+
+    /// Maximises a small pane while an editor or another full-screen program runs in it. Called before each frame.
+    pub(crate) fn zoom_for_full_screen_program(&mut self) {
+        let Some(shell) = self.focused_shell() else { return };
+        let is_full_screen = shell.terminal().alternate_screen();
+        let is_small = shell.terminal().size().0 < FULL_SCREEN_ROWS;
+        if is_full_screen == self.shell.was_full_screen {
+            return;
+        }
+
+        self.shell.was_full_screen = is_full_screen;
+        if is_full_screen && is_small && !self.zoom {
+            self.zoom = true;
+            self.shell.is_zoomed_for_program = true;
+        } else if std::mem::take(&mut self.shell.is_zoomed_for_program) {
+            self.zoom = false;
         }
     }
 

@@ -112,7 +112,7 @@ impl NodeCard {
     /// or else a note that no other panel shows.
     pub fn instead_of_position(&self, max_width: usize) -> Option<String> {
         if self.is_note_unique && !self.is_stale {
-            return Some(prose::clip(&self.note, max_width));
+            return Some(fit_note(&self.note, max_width));
         }
         if !self.is_stale || self.lsn.is_empty() {
             return None;
@@ -121,6 +121,42 @@ impl NodeCard {
         let words = ["last seen", "last", "was"].into_iter();
         prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
     }
+}
+
+/// Phrases of a note, each with a shorter form.
+const SHORTER: [(&str, &str); 8] = [
+    (writes::RATE_UNIT, "/s"),
+    (" commits wait", " waiting"),
+    (" commit waits", " waiting"),
+    ("seen ", ""),
+    ("another cluster", "foreign"),
+    ("upstream unknown", "upstream ?"),
+    ("restored copy", "restored"),
+    ("disconnected", "no link"),
+];
+
+/// The longest form of a note that fits: all of it, with shorter phrases, or its first part, which matters most. Empty if
+/// none does, because a clipped word or number would read as another one.
+pub(super) fn fit_note(note: &str, max_width: usize) -> String {
+    let shorten = |text: &str| {
+        let replace = |text: String, (long, short): &(&str, &str)| text.replace(long, short);
+        SHORTER.iter().fold(text.to_owned(), replace)
+    };
+    let first_part = note.split([',', ':', '·']).next().unwrap_or_default().trim_end();
+
+    // Of "⠋ rewinding its data", this is "⠋ rewinding".
+    let first_words: Vec<&str> = first_part.split(' ').take(2).collect();
+    let is_phase = !note.starts_with(|c: char| c.is_alphanumeric() || c == '←');
+    let phase = if is_phase { first_words.join(" ") } else { String::new() };
+
+    let forms = [
+        note.to_owned(),
+        shorten(note),
+        first_part.to_owned(),
+        shorten(first_part),
+        phase,
+    ];
+    prose::first_fitting(forms, max_width).unwrap_or_default()
 }
 
 /// What the node is doing, after "diverged" if its history has left the primary's.

@@ -7,7 +7,7 @@ use ratatui::widgets::Widget;
 use replab_model::Stamp;
 use replab_model::cluster::failover::handover::Timeline;
 
-use crate::panels::topology::card::NodeCard;
+use crate::panels::topology::card::{NodeCard, fit_note};
 use crate::panels::topology::forks::describe_node_fork;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
@@ -151,7 +151,6 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     let right = inner.right().saturating_sub(1);
     let at_right = |text: &str| right.saturating_sub(prose::width(text) as u16);
 
-    // The state matters more than the end of a long name.
     let head = format!("{} {}", card.badge.glyph, card.name);
     let head_width = available.saturating_sub(prose::width(card.badge.word) + 1);
 
@@ -161,14 +160,19 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     } else {
         &head
     };
-    let head = prose::clip(head, head_width);
-    let state = card.badge.word;
-    draw_text_at(buf, inner, x, inner.y, &head, card.badge.style);
+    // Beside a long name, the glyph alone shows the state.
+    let state = if prose::width(head) > head_width {
+        ""
+    } else {
+        card.badge.word
+    };
+    draw_text_at(buf, inner, x, inner.y, &prose::clip(head, available), card.badge.style);
     draw_text_at(buf, inner, at_right(state), inner.y, state, card.badge.style);
 
     let full = format!("{}{}", card.timeline, card.timeline_creator);
-    let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= available;
-    let timeline = if fits { &full } else { &card.timeline };
+    let beside_lsn = available.saturating_sub(prose::width(&card.lsn) + 1);
+    let forms = [full, card.timeline.clone(), card.timeline.replace(' ', "")];
+    let timeline = &prose::first_fitting(forms, beside_lsn).unwrap_or_default();
 
     let lsn_width = available.saturating_sub(prose::width(timeline) + 1);
     let has_note_line = inner.height >= 3;
@@ -181,7 +185,7 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value_style);
     draw_text_at(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
 
-    let note = prose::clip(&card.note, available);
+    let note = fit_note(&card.note, available);
     draw_text_at(buf, inner, x, inner.y + 2, &note, card.warning.unwrap_or_default());
 }
 
@@ -201,7 +205,8 @@ fn draw_clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], b
         return;
     };
 
-    let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
+    let remark = remark.unwrap_or_default();
+    let text = format!("{sign} clients {}", prose::fitting_words(&remark, available));
     if is_above_box {
         draw_text_at(buf, area, centre_x(rect), rect.y - 1, text.trim_end(), style);
     } else {
@@ -238,9 +243,10 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
         }
 
         // The label may reach up to the next box's link.
-        let available = distance_to_next_box(boxes, child).saturating_sub(4);
+        let to_frame = usize::from(area.right().saturating_sub(x + 2));
+        let available = distance_to_next_box(boxes, child).saturating_sub(4).min(to_frame);
         let remark = tree.upstream_link_label(child, available);
-        let label = prose::clip(remark.as_deref().unwrap_or(stream.label()), available);
+        let label = prose::fitting_words(remark.as_deref().unwrap_or(stream.label()), available);
 
         // A fault is worth a warning even if the link still streams.
         let style = if remark.is_none() || stream == StreamState::Cut {
@@ -248,7 +254,7 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
         } else {
             theme.warn
         };
-        draw_text_at(buf, area, x + 2, end - 1, &label, style);
+        draw_text_at(buf, area, x + 2, end - 1, label, style);
 
         if stream.is_busy() {
             let down = (y..bus).map(|row| (from, row));

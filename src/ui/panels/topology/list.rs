@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::text::Span;
 use replab_model::cluster::failover::handover::Timeline;
 
-use crate::panels::topology::card::{NodeCard, state_words};
+use crate::panels::topology::card::{NodeCard, fit_note, state_words};
 use crate::panels::topology::forks::describe_node_fork;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
@@ -65,7 +65,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
             let second = line![" ", stems, Span::styled(note, card.warning.unwrap_or(theme.dim))];
             widgets::line(buf, widgets::skip_top_rows(rect, 1), second);
         } else {
-            let note = fit_note(&note, available, rect.width);
+            let note = note_behind_head(&note, available, rect.width);
             first.push(Span::styled(note, card.warning.unwrap_or_default()));
         }
 
@@ -94,17 +94,9 @@ fn note_with_link_faults(tree: &NodeTree, branch_index: usize, node_note: &str, 
     prose::first_fitting(wanted, max_width).unwrap_or(least)
 }
 
-/// The note for the `available` columns behind the head. If it doesn't fit, its first part, which matters most.
-fn fit_note(note: &str, available: usize, list_width: u16) -> String {
-    let first_parts = [", ", ": ", " · "]
-        .into_iter()
-        .filter_map(|end| note.split_once(end).map(|(first, _)| first));
-    let note = match prose::first_fitting(std::iter::once(note).chain(first_parts), available) {
-        Some(fitting) => fitting.to_owned(),
-        // Half a word is useless.
-        None if available < 8 => String::new(),
-        None => prose::clip(note, available),
-    };
+/// The note for the `available` columns behind the head.
+fn note_behind_head(note: &str, available: usize, list_width: u16) -> String {
+    let note = fit_note(note, available);
 
     // In a narrow list, "idle, up to date" is always "idle".
     if list_width < 44 {

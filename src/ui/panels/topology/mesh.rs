@@ -351,7 +351,8 @@ fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, left: Rect,
         };
 
         let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
-        let word = prose::clip(&arrow.word, usize::from(width));
+        let word = arrow.word_within(width);
+        let word = prose::clip(&word, usize::from(width));
         let word_x = x + (width - prose::width(&word) as u16) / 2;
         draw_text_at(buf, area, word_x, word_y, &word, arrow.style);
 

@@ -155,18 +155,12 @@ fn border_remark(tree: &NodeTree, branch_index: usize, max_width: usize, theme: 
     if let Some(remark) = tree.upstream_link_label(branch_index, max_width) {
         let is_cut = tree.upstream_stream_state(branch_index) == StreamState::Cut;
         let style = if is_cut { theme.bad } else { theme.warn };
-        return Some((truncate_at_word(&remark, max_width), style));
+        return Some((prose::fitting_words(&remark, max_width).to_owned(), style));
     }
 
     let remark = tree.client_link_label(branch_index, max_width)?;
-    Some((prose::clip(&format!("clients {remark}"), max_width), theme.warn))
-}
-
-/// As many whole words as fit: a clipped number would read as another one.
-fn truncate_at_word(text: &str, available: usize) -> String {
-    let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
-    let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), available);
-    fits.map_or_else(|| prose::clip(text, available), str::to_owned)
+    let text = format!("clients {remark}");
+    Some((prose::fitting_words(&text, max_width).to_owned(), theme.warn))
 }
 
 /// The name and state are on the upper border, a remark on the lower one, unless that is the next box's upper one.

@@ -24,8 +24,6 @@ const CLIENT_GAP: u16 = 9;
 const REPLY_GAP: u16 = 10;
 const PLAIN_GAP: u16 = 4;
 const MAX_GAP: u16 = 26;
-/// A role that is clipped to fewer columns says nothing.
-const MIN_ROLE_WIDTH: usize = 5;
 
 /// The lanes that fit.
 pub(super) struct Lanes<'a> {
@@ -153,8 +151,9 @@ impl<'a> Lanes<'a> {
                 .and_then(|standby| standby.region.as_ref())
                 .map(|region| format!("{role}, in {region}"));
             let width = usize::from(end.saturating_sub(x));
-            let role = prose::first_fitting(in_region, width).unwrap_or_else(|| prose::clip(&role, width));
-            if width >= MIN_ROLE_WIDTH {
+            let shorter = role.replace("disconnected", "no link").replace("potential", "spare");
+            let forms = in_region.into_iter().chain([role.to_string(), shorter]);
+            if let Some(role) = prose::first_fitting(forms, width) {
                 widgets::draw_text_at(buf, line, x, line.y, &role, theme.dim);
             }
         }

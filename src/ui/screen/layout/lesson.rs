@@ -22,6 +22,8 @@ const TABLE_WIDTH: u16 = 42;
 
 /// Lines of a panel with its frame, at least.
 const PANEL_HEIGHT: u16 = 5;
+/// Lines in which a table shows all that it has.
+const FULL_TABLE_HEIGHT: u16 = 14;
 
 /// The panels that a text highlights and that exist now, without the cluster.
 pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
@@ -168,7 +170,6 @@ impl PaneAllocator<'_> {
         };
         let has_tabs = self.view.medium.has_keys()
             && (self.view.focus == panel || !(highlighted.contains(&panel) || panel.is_diagram()));
-        let deck = if has_tabs { self.unplaced_panels() } else { Vec::new() };
 
         if let [first, second, ..] = highlighted[..]
             && first == panel
@@ -177,9 +178,45 @@ impl PaneAllocator<'_> {
             let (upper, lower) = split_rows(area, area.height.div_ceil(2));
             self.place_panel(second, lower);
             area = upper;
+        } else {
+            area = self.place_further_panels(panel, area);
         }
 
+        let deck = if has_tabs { self.unplaced_panels() } else { Vec::new() };
         self.panes.push(Pane { panel, area, deck });
+    }
+
+    /// Where the area has room for more than this panel needs, gives its lower part to other panels. Returns the rest.
+    fn place_further_panels(&mut self, panel: Panel, mut area: Rect) -> Rect {
+        // These fill any area. And a task that hides the journal shouldn't show what has happened before.
+        let is_long = matches!(panel, Panel::Trace | Panel::Journal);
+        let hides_journal = self.model.shared.script.as_ref().is_some_and(Script::hides_faults);
+        if is_long || hides_journal || area.width < DIAGRAM.0 || !self.view.has_lesson(self.model) {
+            return area;
+        }
+
+        let replication_height = (self.model.nodes.len() as u16 * 2 + 3).max(DIAGRAM.1);
+        let height_of = |panel: Panel| match panel {
+            Panel::Replication => replication_height,
+            _ => panel.wanted_height(self.model).unwrap_or(FULL_TABLE_HEIGHT),
+        };
+        let needed = height_of(panel).max(DIAGRAM.1);
+
+        let mut further = Vec::new();
+        for other in [Panel::Replication, Panel::Timeline, Panel::Lag] {
+            let height = height_of(other);
+            if other != panel && area.height >= needed + height {
+                area.height -= height;
+                further.push((other, height));
+            }
+        }
+
+        let mut y = area.bottom();
+        for (other, height) in further {
+            self.place_panel(other, Rect { y, height, ..area });
+            y += height;
+        }
+        area
     }
 }
 

@@ -19,7 +19,7 @@ const SHELL_UNFOCUSED: u16 = 3;
 const TABLE_HEIGHT: u16 = 7;
 
 /// Columns that the commands of a lesson are written for.
-const COMMAND_WIDTH: u16 = 80;
+pub(super) const COMMAND_WIDTH: u16 = 80;
 
 impl PaneAllocator<'_> {
     /// A shell that isn't in use is hidden in favour of a recipe, or of a panel that the text points at.

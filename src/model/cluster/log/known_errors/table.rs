@@ -541,7 +541,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["no pg_hba.conf entry for host"],
         explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
         remedy: Remedy::ChangeHba,
-        commands: &[(Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        commands: &[(Own, "echo 'local all all scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            (Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
         ..SERVING
     },
     KnownError {

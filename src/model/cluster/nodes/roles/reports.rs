@@ -51,6 +51,12 @@ pub(super) fn report_role_or_timeline_change(
     role: Role,
     timeline: u32,
 ) {
+    // A sample that was taken during a promotion may still show the new primary as a standby.
+    let is_new_primary = model.primary.as_ref() == Some(name);
+    if is_new_primary && model.node(name).is_some_and(|node| !is_settled(model.view(), node)) {
+        return;
+    }
+
     let text = match ((previous.role, previous.timeline), (role, timeline)) {
         ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
         ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),

@@ -1,0 +1,213 @@
+//! Plays each variant of the drills as a learner would. The other tests of `why` take these faults from the drills, too.
+
+use replab_model::cluster::command::ShellLine;
+use replab_model::cluster::messages::{Msg, Playback, WriterPlan};
+use replab_model::lessons::script::{Script, Step as LessonStep, StepKind};
+use replab_model::{Lab, Model};
+use replab_report::learner::LearnerReport;
+use replab_scenario::Edition;
+
+use super::screen;
+use super::steps::{Step, type_in};
+use crate::support::harness::Harness;
+
+pub(super) const STALE_REPLICA: &str = "72";
+pub(super) const HANGING_COMMITS: &str = "73";
+pub(super) const FILLING_DISK: &str = "74";
+pub(super) const MISSING_ROWS: &str = "75";
+
+/// For how long an untouched goal must stay unmet. That is longer than any goal has to hold.
+const UNTOUCHED_MS: u64 = 4_000;
+
+/// What the checklist says to do with the log: read its end, and its newest errors.
+const READ_LOG: &str = "tail ~/server.log && grep -A 1 -E 'FATAL|ERROR|WARNING' ~/server.log | tail";
+
+fn variants_of(drill: &str) -> Vec<String> {
+    replab_scenario::load(drill).unwrap().script.drill.unwrap().variants
+}
+
+fn script_of(drill: &str, variant: &str) -> Script {
+    let index = variants_of(drill).iter().position(|name| name == variant);
+    let edition = Edition {
+        seed: index.expect("the drill has this variant") as u64 + 1,
+        ..Edition::default()
+    };
+    replab_scenario::load_for_edition(drill, edition).unwrap().script
+}
+
+fn commands_in(steps: &[LessonStep]) -> Vec<Step> {
+    let commands = steps.iter().flat_map(LessonStep::commands);
+    commands.map(|command| Step::Do(command.to_string())).collect()
+}
+
+/// The commands with which a drill prepares its cluster, and then breaks it in this way.
+pub(super) fn fault_of(drill: &str, variant: &str) -> Vec<Step> {
+    let steps = script_of(drill, variant).steps;
+    let task = steps.iter().position(|step| step.kind_name() == "task").unwrap();
+    commands_in(&steps[..task])
+}
+
+/// The commands of a drill's first step, which all its variants share.
+pub(super) fn setup_of(drill: &str) -> Vec<Step> {
+    commands_in(&replab_scenario::load(drill).unwrap().script.steps[..1])
+}
+
+fn script(model: Model<'_>) -> &Script {
+    model.shared.script.as_ref().unwrap()
+}
+
+/// `fact` decides the case. The checklist must show it on `node`, and so must the variant's shortest way to the evidence.
+async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact): (&str, &str)) {
+    let played = Script {
+        interactive: true,
+        ..script_of(drill, variant)
+    };
+    let goal = played.goal_step_of_task(0);
+    let solution = ShellLine::all_in(played.steps[goal].hints.last().unwrap());
+    let StepKind::Say(evidence) = played.steps[goal + 3].kind.clone() else {
+        panic!("the evidence follows the answer")
+    };
+    harness.listen();
+    harness.session.lab.shared.script = Some(played);
+    harness.until_true("the task", |model| script(model).at >= goal).await;
+
+    // A variant has the name that `why` gives its cause.
+    let untouched_until = harness.model().shared.now.plus_ms(UNTOUCHED_MS);
+    let has_cause = |lab: &Lab| {
+        let nodes = lab.status().nodes;
+        let is_found = nodes
+            .iter()
+            .flat_map(|node| node.findings())
+            .any(|found| found.cause == variant);
+        (is_found && lab.shared.now >= untouched_until).then_some(())
+    };
+    harness.until_lab("the cause", has_cause).await;
+    assert!(script(harness.model()).has_open_task() && !script(harness.model()).is_goal_met());
+    let drawn = screen(&harness);
+    assert!(!drawn.contains("Cluster") && !drawn.contains('▲'), "{drawn}");
+
+    let database = if drill == MISSING_ROWS && node == "p" {
+        "shop"
+    } else {
+        ""
+    };
+    let checklist = format!("! pg_isready -q || psql -X -v ON_ERROR_STOP=1 -f ~/checks.sql {database} && {READ_LOG}");
+    let output = harness.try_shell(node, &checklist).await.unwrap();
+    println!("{output}");
+    assert!(output.contains(fact), "the checklist lacks {fact}");
+
+    let mut output = String::new();
+    for line in ShellLine::all_in(&evidence) {
+        output += &harness.try_shell(line.node.as_str(), &line.script).await.unwrap();
+    }
+    assert!(output.contains(fact), "the evidence lacks {fact}: {output}");
+
+    type_in(&mut harness, &solution).await;
+    harness.until_true("the goal", |model| script(model).at > goal).await;
+    let answer = script(harness.model()).question_at_step(goal + 1).unwrap().answer;
+    harness.session.handle_message(Msg::Play(Playback::Answer(answer)));
+    let report = LearnerReport::from_script(script(harness.model()), harness.model().shared.now);
+    assert_eq!((report.points, report.max_points, report.hints), (2, 2, 0));
+    harness.close().await;
+}
+
+/// Declares a test for each variant. `cargo test` runs those before the `;;`.
+macro_rules! cases {
+    ($($short:ident: $short_variant:expr, $short_fact:expr;)* ;; $($long:ident: $variant:expr, $fact:expr;)*) => {
+        /// The drills and the names of their variants.
+        pub(super) const PLAYED: &[(&str, &str)] = &[$($short_variant,)* $($variant,)*];
+        $(async fn $short(harness: Harness) {
+            play(harness, $short_variant, $short_fact).await;
+        })*
+        $(async fn $long(harness: Harness) {
+            play(harness, $variant, $fact).await;
+        })*
+        everywhere! { WriterPlan::default(); $($short)*; $($long)* }
+    };
+}
+
+cases! {
+    apply_delay: (STALE_REPLICA, "apply-delay"), ("s1", "RecoveryApplyDelay");
+    ;;
+    slot_missing: (STALE_REPLICA, "slot-missing"), ("s1", "\"standby_1\" does not exist");
+    hba_no_entry: (STALE_REPLICA, "hba-no-entry"), ("s1", "no pg_hba.conf entry");
+    wrong_password: (STALE_REPLICA, "wrong-password"), ("s1", "password authentication failed");
+    wal_removed: (STALE_REPLICA, "wal-removed"), ("s1", "has already been removed");
+    recovery_conflict: (STALE_REPLICA, "recovery-conflict"), ("s1", "RecoveryConflictSnapshot");
+    no_replication_attribute: (HANGING_COMMITS, "no-replication-attribute"), ("s1", "to start ");
+    unknown_setting: (HANGING_COMMITS, "unknown-setting"), ("s1", "wal_keep_segments");
+    synchronous_rule: (HANGING_COMMITS, "synchronous-rule"), ("p", "FIRST 1 (standby1)");
+    waits_for_replay: (HANGING_COMMITS, "waits-for-replay"), ("s1", "RecoveryApplyDelay");
+    lock_on_the_primary: (HANGING_COMMITS, "lock"), ("p", "idle in transaction");
+    prepared_transaction: (HANGING_COMMITS, "prepared-transaction"), ("p", "payment-4711");
+    archive_command_fails: (FILLING_DISK, "archive-command-fails"), ("p", "/mnt/server/archivedir");
+    archiver_ends: (FILLING_DISK, "archiver-ends"), ("p", "wal-upload");
+    archive_command_missing: (FILLING_DISK, "archive-command-missing"), ("p", "archive_mode enabled, yet");
+    connection_refused: (FILLING_DISK, "connection-refused"), ("s1", "Connection refused");
+    slot_inactive: (FILLING_DISK, "slot-inactive"), ("p", "old_feed");
+    archive_command_hangs: (FILLING_DISK, "archive-command-hangs"), ("p", "ArchiveCommand");
+    column_missing: (MISSING_ROWS, "column-missing"), ("x", "missing replicated column");
+    table_missing: (MISSING_ROWS, "table-missing"), ("x", "\"public.tags\" does not exist");
+    duplicate_key: (MISSING_ROWS, "duplicate-key"), ("x", "already exists");
+    subscription_not_refreshed: (MISSING_ROWS, "subscription-not-refreshed"), ("p", "tags");
+    lock_on_the_subscriber: (MISSING_ROWS, "lock"), ("x", "export");
+    subscription_disabled: (MISSING_ROWS, "subscription-disabled"), ("x", "sub     | f");
+}
+
+#[lab_test]
+fn every_variant_is_played() {
+    for drill in [STALE_REPLICA, HANGING_COMMITS, FILLING_DISK, MISSING_ROWS] {
+        for variant in variants_of(drill) {
+            assert!(PLAYED.contains(&(drill, &variant)), "{drill}: {variant}");
+        }
+    }
+}
+
+everywhere! { WriterPlan::default();
+    ;
+    clearing_the_rule_is_no_repair
+    repair_that_loses_writes_fails_the_drill
+}
+
+async fn open_task(harness: &mut Harness, drill: &str, variant: &str) {
+    harness.session.lab.shared.script = Some(Script {
+        interactive: true,
+        ..script_of(drill, variant)
+    });
+    harness
+        .until_true("the task", |model| script(model).has_open_task())
+        .await;
+}
+
+async fn clearing_the_rule_is_no_repair(mut harness: Harness) {
+    open_task(&mut harness, HANGING_COMMITS, "synchronous-rule").await;
+    harness.try_command("sync first 1 (s1)").await.unwrap_err();
+    harness
+        .command("shell p psql -c \"ALTER SYSTEM SET synchronous_standby_names = ''\" -c 'SELECT pg_reload_conf()'")
+        .await;
+
+    harness.until_true("commits", |model| script(model).met == [true]).await;
+    let later = harness.model().shared.now.plus_ms(UNTOUCHED_MS);
+    harness
+        .until_true("the goal's time", |model| model.shared.now >= later)
+        .await;
+    assert!(script(harness.model()).has_open_task());
+    harness.close().await;
+}
+
+async fn repair_that_loses_writes_fails_the_drill(mut harness: Harness) {
+    open_task(&mut harness, STALE_REPLICA, "apply-delay").await;
+    harness
+        .until_true("writes", |model| model.ledger.counts().acked > 0)
+        .await;
+    harness.command("shell p psql -c 'DELETE FROM replab.writes'").await;
+    harness
+        .command("shell s1 psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay' -c 'SELECT pg_reload_conf()'")
+        .await;
+
+    harness.until_true("the end", |model| script(model).is_over()).await;
+    let played = script(harness.model());
+    assert!(played.mistake.is_some());
+    assert_eq!(LearnerReport::from_script(played, harness.model().shared.now).points, 0);
+    harness.close().await;
+}
