@@ -106,7 +106,7 @@ pub enum CliCommand {
         #[arg(long, value_name = "DIR")]
         from: Option<PathBuf>,
     },
-    /// Print a one-page checklist for finding a replication fault on any server.
+    /// Print a checklist for finding a fault on any server.
     Checklist {
         /// Print its read-only SQL file for psql instead.
         #[arg(long)]

@@ -19,6 +19,8 @@ use crate::windows::cursor::clamped_index;
 /// Wider lines are hard to follow from one end to the other.
 const MAX_WIDTH: u16 = 100;
 const MAX_TITLE_WIDTH: u16 = 60;
+/// Columns for the minutes, or for what a lesson lacks, such as "processes".
+const REMARK_WIDTH: u16 = 9;
 /// The indent of an explanation below its entry.
 const EXPLANATION_INDENT: usize = 13;
 /// The sign of a lesson on the core path.
@@ -327,14 +329,14 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
     };
     let title_width = line
         .width
-        .saturating_sub(EXPLANATION_INDENT as u16 + 14)
+        .saturating_sub(EXPLANATION_INDENT as u16 + REMARK_WIDTH + 8)
         .min(MAX_TITLE_WIDTH);
 
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
         Cell::right_aligned(8, &position, theme.key),
         Cell::new(title_width, &entry.title, Style::new()),
-        Cell::right_aligned(6, &remark, style),
+        Cell::right_aligned(REMARK_WIDTH, &remark, style),
         Cell::right_aligned(6, &number, theme.dim),
     ];
     widgets::draw_list_row(buf, line, selected, &cells, theme);

@@ -107,7 +107,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     }
 
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
-    terminal.until_text("Lesson 2: Shell");
+    terminal.until_text("Next: Shell");
     terminal.keys("\r");
     terminal.until_text("--allow-shell");
     terminal.keys("q");
@@ -134,10 +134,10 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
 
     for text in [
         "replab  Mon cours",
-        "Lesson 2: Alpha",
+        "Next: Alpha",
         "Core path",
         "Début",
-        "3 A failover with a rule",
+        "A failover with a rule",
     ] {
         terminal.until_text(text);
     }
@@ -150,7 +150,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     terminal.until_text("back to the start screen");
     terminal.keys("b");
     terminal.until_text("Core path: 2 of 2 played");
-    terminal.until_text("Lesson 1: Beta");
+    terminal.until_text("Next: Beta");
     terminal.keys("\r");
     finish(&mut terminal, "Beta");
     terminal.keys("N");

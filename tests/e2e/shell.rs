@@ -228,7 +228,7 @@ fn paths_in_a_shell_are_safe_without_quotes() {
 }
 
 fn one_file_has_the_log_whoever_has_started_the_server(env: &TestEnv) {
-    let mut lab = BackgroundLab::start(env, &["--standbys", "0"]);
+    let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
     let starts = || sh(env, "p", "grep -c 'ready to accept connections' ~/server.log");
     assert_eq!(starts(), "1");
 
@@ -251,7 +251,7 @@ fn vi_nano_and_psql_open_an_editor_in_a_container() {
         return;
     };
 
-    let mut lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let mut lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     let editor = ("EDITOR", "sh -c 'echo \"SELECT 6 * 7;\" >>\"$0\"'");
     let mut terminal = Terminal::start_anywhere(&env, &[editor, ("VISUAL", "")], &["shell", "p"], (80, 24));
     terminal.until_text("p$");

@@ -131,6 +131,16 @@ fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
 }
 
 #[test]
+fn the_shells_dont_give_the_broken_node_away() {
+    let mut lab = Lab::live(STEPS, true);
+    let mut script = script_for(SHIPPED.iter().find(|(name, _)| name.starts_with("73")).unwrap().1, 4);
+    (script.interactive, script.at) = (true, script.goal_step_of_task(0));
+    lab.model.shared.script = Some(script);
+    assert!(lab.script().has_open_task());
+    assert_eq!(lab.script().shells_of_step(lab.model.first_group()), []);
+}
+
+#[test]
 fn every_screen_of_every_variant_fits_the_usual_screen() {
     for (name, text) in SHIPPED.iter().filter(|(_, text)| text.contains("[[variant]]")) {
         let count = script_for(text, 1).drill.unwrap().variants.len();

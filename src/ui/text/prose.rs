@@ -45,10 +45,13 @@ pub(crate) fn fitting_words(text: &str, max_width: usize) -> &str {
 /// As many whole sentences and clauses of a text as fit; empty if not even the first does.
 pub(crate) fn fitting_clauses(text: &str, max_width: usize) -> &str {
     // What precedes a colon often says little by itself, so that is the last choice.
-    let ends = text.rmatch_indices(['.', ';', ',']).chain(text.rmatch_indices(':'));
-    let beginnings = ends
-        .filter(|(at, _)| text[at + 1..].starts_with(' '))
-        .map(|(at, _)| &text[..at])
+    let before = |marks: &'static [&str]| {
+        let ends = text.char_indices().rev().map(|(at, _)| at);
+        ends.filter(move |at| marks.iter().any(|mark| text[*at..].starts_with(mark)))
+    };
+    let beginnings = before(&[". ", "; ", ", ", " ("])
+        .chain(before(&[": "]))
+        .map(|at| &text[..at])
         .filter(|beginning| beginning.matches('(').count() == beginning.matches(')').count());
     first_fitting(std::iter::once(text).chain(beginnings), max_width).unwrap_or_default()
 }
@@ -212,12 +215,13 @@ mod tests {
 
     #[test]
     fn a_text_is_shortened_by_whole_clauses() {
-        let text = "promote s1: it has FIRST 1 (p, s2), so commits wait. Start p";
+        let text = "promote s1: it has two standbys (p, s2), so they wait. Start p";
         for (width, expected) in [
-            (60, text),
-            (59, "promote s1: it has FIRST 1 (p, s2), so commits wait"),
-            (50, "promote s1: it has FIRST 1 (p, s2)"),
-            (33, "promote s1"),
+            (62, text),
+            (61, "promote s1: it has two standbys (p, s2), so they wait"),
+            (52, "promote s1: it has two standbys (p, s2)"),
+            (38, "promote s1: it has two standbys"),
+            (30, "promote s1"),
             (9, ""),
         ] {
             assert_eq!(fitting_clauses(text, width), expected);

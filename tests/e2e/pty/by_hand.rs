@@ -55,6 +55,16 @@ const BY_HAND: &[Detour] = &[
         ],
     ),
     (
+        "names = 'FIRST 1",
+        &[
+            Shell(
+                "p",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
+            ),
+            Sees("doesn't name s1"),
+        ],
+    ),
+    (
         "host=localhost",
         &[Shell("s1", "touch standby.signal"), Sees("has no primary_conninfo yet")],
     ),
@@ -135,6 +145,8 @@ const SYNC_BLOCKS: &[Detour] = &[
     (
         "sync first 1",
         &[
+            Command("sync first 1 (s2)"),
+            Sees("this step asks for sync first 1 (s1)"),
             Shell("s1", "psql -c 'SELECT 1'"),
             Sees("this is s1's shell"),
             Shell(
@@ -317,6 +329,16 @@ const FAIL_OVER: &[Detour] = &[
     (
         "Repoint s1",
         &[
+            Shell(
+                "s1",
+                r#"echo "primary_conninfo = 'host=$S2_HOST'" >> $PGDATA/postgresql.conf; pg_ctl reload"#,
+            ),
+            Sees("postgresql.auto.conf overrides it"),
+            Shell(
+                "s1",
+                r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=typo'"; pg_ctl reload"#,
+            ),
+            Sees("the role"),
             Shell(
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'""#,

@@ -17,10 +17,12 @@ pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeN
     require_running(model, standby)?;
     match require_node(model, standby)?.role() {
         Some(Role::Primary) => {
-            let can_switch_over =
-                model.primary.as_ref() == Some(standby) && require_node(model, upstream)?.role() != Some(Role::Primary);
-            let fix = if can_switch_over {
+            let other = require_node(model, upstream)?;
+            let is_reversed = model.primary.as_ref() == Some(standby) && other.role() != Some(Role::Primary);
+            let fix = if is_reversed && other.upstream.as_ref() == Some(standby) {
                 format!("`switchover {upstream}` makes it the standby")
+            } else if is_reversed {
+                format!("The standby is named first: `follow {upstream} {standby}`")
             } else {
                 format!("`fence {standby}`, then `rejoin {standby}` makes it a standby")
             };

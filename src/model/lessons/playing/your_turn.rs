@@ -112,9 +112,10 @@ impl LessonRunner<'_> {
             script.interfering_command.clone_from(&script.deviating_command);
         }
 
-        if let Some(wanted) = script.expected_command() {
+        if let Some(wanted) = script.expected_command().cloned() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
+            self.script_mut().last_error = Some(format!("this step asks for {wanted}, not for {command}"));
             self.log_to_journal(Tone::Plain, text);
         }
     }

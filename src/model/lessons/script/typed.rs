@@ -113,7 +113,9 @@ impl Script {
             .map(|hint| ShellLine::all_in(hint))
             .unwrap_or_default();
 
-        if hinted.is_empty() && self.current_step().is_some_and(|goal| goal.shell_only) {
+        // Where the learner has to find the fault, the node of the solution would give it away.
+        let is_shell_only = self.current_step().is_some_and(|goal| goal.shell_only);
+        if hinted.is_empty() && is_shell_only && !step.hides_panels {
             return solution
                 .iter()
                 .flat_map(Step::commands)

@@ -1,14 +1,17 @@
 //! The live goal of a task, or of a turn that is typed in a shell.
 
 use replab_model::Model;
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Script, Step, StepProgress};
 
 use crate::view::View;
 
 /// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
 pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, String)> {
     let has_begun = script.learner_acted || script.learner.shells > 0 || view.focused_shell().is_some();
-    let is_in_turn = script.is_learners_turn() && has_begun && !script.goal.is_already_reached;
+    let awaits_effect = script.current_step().is_some_and(Step::has_target_state)
+        && matches!(script.progress, StepProgress::Watching { .. })
+        && script.goal.is_learners_attempt;
+    let is_in_turn = (script.is_learners_turn() || awaits_effect) && has_begun && !script.goal.is_already_reached;
     if !(script.has_open_task() || is_in_turn) {
         return Vec::new();
     }

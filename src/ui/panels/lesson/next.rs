@@ -130,6 +130,9 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             let commands: Vec<String> = commands.iter().map(ToString::to_string).collect();
             format!("{}  {}", commands.join("; "), age(since))
         }
+        (Some(StepKind::Do(_) | StepKind::Together(_)), StepProgress::Watching { since, .. }) => {
+            format!("until the command has had its effect  {}", age(since))
+        }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
             format!(

@@ -179,7 +179,9 @@ impl Turn<'_> {
                     shell.node
                 )
             }
-            (Some(_), Some(_)) if nodes.len() > 1 => format!("type this; `{NEXT_SHELL_KEY}` goes to the next shell"),
+            (Some(_), Some(_)) if nodes.len() > 1 => {
+                format!("type each line on the node in its prompt; `{NEXT_SHELL_KEY}` switches shells")
+            }
             (Some(_), Some(_)) => "type this in the shell".to_owned(),
         }
     }
