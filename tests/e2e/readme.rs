@@ -66,7 +66,7 @@ fn readme_commands_run_verbatim() {
                 assert_eq!(terminal.exit(), 0);
             }
             Some("play") => {
-                terminal.until_text("Space  continues");
+                terminal.until_text("─ text 1 of");
                 pty::leave(&env, &mut terminal);
             }
             Some("up") => {

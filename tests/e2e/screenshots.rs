@@ -50,7 +50,7 @@ fn save_animation(mut lab: Terminal) {
         frames.push(stable_picture(lab));
     };
 
-    take_frame(&lab, "p → s3");
+    take_frame(&lab, "20 writes/s");
     lab.keys("s");
     lab.until_text("Synchronous rule");
     lab.keys(RIGHT);
