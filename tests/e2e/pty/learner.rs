@@ -123,7 +123,8 @@ fn focused_shell(screen: &str) -> Option<String> {
 
 /// While a command still runs, the hint about Ctrl-C pushes the one about F12 off the last line.
 fn shell_has_keys(screen: &str) -> bool {
-    screen.contains("F12 leaves") || screen.contains("Ctrl-C clears the line")
+    let key_line = screen.trim_end().lines().last().unwrap_or_default();
+    key_line.contains("F12 leaves") || key_line.contains("Ctrl-C clears the line")
 }
 
 /// What tells a turn from the next one.
@@ -174,6 +175,11 @@ impl<S: Screen> Learner<S> {
     }
 
     fn enter_any_shell(&mut self, node: &str) {
+        // Without the panels, no node can be selected.
+        if self.terminal.text().contains("the panels are hidden") {
+            return self.enter_shell_of_step(node);
+        }
+
         while self.open_shell() != node {
             self.leave_shell();
             self.terminal.keys(DOWN);

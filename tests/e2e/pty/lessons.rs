@@ -263,7 +263,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.keys("C");
     terminal.until_text("Steps of \"Quiz\"");
     terminal.until("what comes, and no answer", |s| {
-        (s.contains("ask     Which of them?") && s.contains("answer  to step 2") && !s.contains("Because so"))
+        (s.contains("ask     Which of them?") && s.contains("answer  to text 2") && !s.contains("Because so"))
             .then_some(())
     });
     terminal.keys("\x1b");
@@ -349,7 +349,7 @@ fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
         return;
     };
 
-    let second_chapter = "· The synchronous standby stops";
+    let second_chapter = " The synchronous standby stops ─";
     let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
     terminal.until_text("Space  continues");
     terminal.keys("]");

@@ -1,5 +1,6 @@
 //! A hand-in of a built-in lesson is graded by the edition that was played.
 
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_scenario::released;
 
 use super::*;
@@ -60,4 +61,34 @@ fn a_built_in_lesson_that_was_not_assigned_is_flagged() {
         desk.results(" --lesson hw.toml 41"),
         json!([["A", 5, []], ["B", 0, []]])
     );
+}
+
+#[test]
+fn a_hand_in_in_which_the_lab_rebuilt_unasked_keeps_its_points() {
+    const TEXT: &str = r#"
+        title = "T"
+        summary = "S"
+        step = [
+            { do = "sql p SELECT 1", you = true },
+            { ask = "Which?", choices = ["This", "That"], answer = 1, why = "So." },
+        ]"#;
+    let mut lab = Lab::of_file(TEXT, true);
+    lab.model.shared.script.as_mut().unwrap().asks_before_rebuild = false;
+    if let (_, Msg::Open(config)) = &mut lab.text[0] {
+        config.script.as_mut().unwrap().asks_before_rebuild = false;
+    }
+
+    lab.msg(Msg::ShellOpened);
+    lab.key(Playback::Next);
+    lab.answer(SqlResult {
+        error: Some(("23505".into(), "duplicate key".into())),
+        ..SqlResult::default()
+    });
+    lab.wait_ms(50);
+    lab.complete_reset();
+    lab.answer(SqlResult::default());
+    lab.key(Playback::Answer(0));
+
+    let replayed = replay_hand_in(&hand_in("A", 1, &lab), || false).unwrap().unwrap();
+    assert_eq!(replayed.script.learner.steps[&1].first_answer, Some(0));
 }
