@@ -26,7 +26,7 @@ shows archive-timeout "$segment|*"
 sql p CHECKPOINT
 gives p 'SELECT wal_status FROM pg_replication_slots' lost
 ctl s1 start
-eventually '*could not * WAL stream*' cat s1/log
+eventually '*could not * WAL stream*' cat s1/server.log
 follow fetch-from-archive
 grep -q 'could not' said || fail 'the log has no error'
 shows fetch-from-archive 'streaming|*'

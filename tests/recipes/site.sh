@@ -11,7 +11,7 @@ PORT_p=$1 PORT_s1=$2 PORT_s2=$3 PORT_app=$4 PORT_r=$4 PORT_a=$1 PORT_b=$2 PORT_a
 
 clean_up() {
     status=$?
-    [ $status = 0 ] || tail -n 15 "$SITE"/*/log "$SITE/said" >&2 || :
+    [ $status = 0 ] || tail -n 15 "$SITE"/*/*log "$SITE/said" >&2 || :
     rm -f "$SITE/writing"
     for data in "$SITE"/*/data "$SITE"/r/restore "$SITE"/p/15/main; do pg_ctl stop -D "$data" -m immediate >/dev/null 2>&1 || :; done
     wait
@@ -32,7 +32,7 @@ on() (
     "$@"
 )
 sql() { on "$1" psql -XAtq -v ON_ERROR_STOP=1 -c "$2"; }
-ctl() { on "$1" pg_ctl -D "$SITE/$1/data" -l "$SITE/$1/log" "$2" >/dev/null; }
+ctl() { on "$1" pg_ctl -D "$SITE/$1/data" -l "$SITE/$1/server.log" "$2" >/dev/null; }
 
 cat >test-initdb <<END
 initdb "\$@" --no-sync --wal-segsize=1 --locale=C -U postgres --auth-local=trust >/dev/null

@@ -280,7 +280,7 @@ const BUILD_A_STANDBY: &[Detour] = &[
             ),
             Sees("pg_hba.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
-            Sees("the database all, which doesn't include replication"),
+            Sees("which doesn't include replication"),
             Shell(
                 "p",
                 "echo 'host replication replicator all md5' > $PGDATA/pg_hba.conf; pg_ctl reload",

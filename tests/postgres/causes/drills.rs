@@ -71,17 +71,10 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     harness.session.lab.shared.script = Some(played);
     harness.until_true("the task", |model| script(model).at >= goal).await;
     let is_read = |model: Model| {
-        script(model)
-            .goal
-            .readings
-            .iter()
-            .all(|reading| reading.answer.is_some())
+        let readings = &script(model).goal.readings;
+        !readings.is_empty() && readings.iter().all(|reading| reading.answer.is_some())
     };
-    harness
-        .until_true("the goal's first reading", |model| {
-            !script(model).met.is_empty() && is_read(model)
-        })
-        .await;
+    harness.until_true("the goal's first reading", is_read).await;
     assert!(
         !script(harness.model()).is_goal_met(),
         "the symptom shows from the start"
