@@ -188,7 +188,7 @@ pub fn build_clap_command() -> Command {
     }
 
     root.help_template(format!(
-        "{{about}}\nUsage: replab [COMMAND] [OPTIONS]\n\n{overview}\
+        "{{about}}\nUsage: replab [COMMAND] [OPTIONS]\n{overview}\
          Without a command, replab opens the start screen. Or try: replab play 01\n\
          `replab help COMMAND` shows a command's options, and --version the version.\n"
     ))

@@ -2,7 +2,7 @@
 
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Script, StepKind};
+use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 
@@ -65,7 +65,7 @@ fn a_seed_draws_the_fault_its_solution_and_the_right_answer() {
         (2026, "three", ["clients 3", "clients 9"], 1),
     ] {
         let script = script_for(&file(STEPS), seed);
-        let kinds: Vec<&str> = script.steps.iter().map(|step| step.kind_name()).collect();
+        let kinds: Vec<&str> = script.steps.iter().map(Step::kind_name).collect();
         assert_eq!(kinds, ["do", "task", "do", "goal", "ask", "reveal", "say"]);
         assert_eq!([0, 2].map(|at| script.steps[at].name.as_str()), commands);
         assert_eq!(script.question_at_step(4).unwrap().answer, answer);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use replab_model::vocabulary::steps::join_steps;
-use replab_model::{Lab, LabStage, update};
+use replab_model::{Lab, LabStage, Model, update};
 use replab_recording::messages;
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
@@ -49,7 +49,7 @@ fn quotations(lab: &Lab) -> String {
         shared.script.as_ref().map(|script| &script.statements),
     );
     let patroni = &lab.groups[0].patroni;
-    let waits: Vec<_> = lab.iter().flat_map(|model| model.blocked_commits()).collect();
+    let waits: Vec<_> = lab.iter().flat_map(Model::blocked_commits).collect();
     let errors: Vec<_> = lab.groups.iter().map(|group| &group.writer.pulse.last_error).collect();
     let names: Vec<_> = lab.groups[0].nodes.iter().map(|node| &node.name).collect();
     let all = format!(

@@ -2,6 +2,7 @@
 
 use replab_model::cluster::command::ShellLine;
 use replab_model::cluster::messages::{Msg, Playback, WriterPlan};
+use replab_model::diagnosis::status::NodeStatus;
 use replab_model::lessons::script::{Script, Step as LessonStep, StepKind};
 use replab_model::{Lab, Model};
 use replab_report::learner::LearnerReport;
@@ -86,7 +87,7 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
         let nodes = lab.status().nodes;
         let is_found = nodes
             .iter()
-            .flat_map(|node| node.findings())
+            .flat_map(NodeStatus::findings)
             .any(|found| found.cause == variant);
         (is_found && lab.shared.now >= untouched_until).then_some(())
     };

@@ -152,7 +152,7 @@ impl<'a> Lanes<'a> {
                 .map(|region| format!("{role}, in {region}"));
             let width = usize::from(end.saturating_sub(x));
             let shorter = role.replace("disconnected", "no link").replace("potential", "spare");
-            let forms = in_region.into_iter().chain([role.to_string(), shorter]);
+            let forms = in_region.into_iter().chain([role.clone(), shorter]);
             if let Some(role) = prose::first_fitting(forms, width) {
                 widgets::draw_text_at(buf, line, x, line.y, &role, theme.dim);
             }
