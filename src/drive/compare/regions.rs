@@ -124,8 +124,9 @@ async fn measure_regions(comparing: &mut ComparisonRun<'_>, regions: &Regions, s
 
 /// Writes on `source`, and returns the milliseconds until the first of `targets` has that write; None on timeout.
 async fn measure_write_arrival_ms(source: &RegionServer, targets: &[&RegionServer]) -> Result<Option<f64>> {
-    let token = source.control.write_catch_up_token(&source.name).await?;
+    // On a busy machine the reply to the commit can be late, and the write is then already on its way.
     let started = Instant::now();
+    let token = source.control.write_catch_up_token(&source.name).await?;
     let polling = Polling::new(ARRIVAL_TIMEOUT, ARRIVAL_POLL_INTERVAL);
     loop {
         let checks = targets
