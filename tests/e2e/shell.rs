@@ -243,6 +243,26 @@ fn one_file_has_the_log_whoever_has_started_the_server(env: &TestEnv) {
     lab.terminate(Signal::TERM);
 }
 
+/// The drills show that the queries find the faults. Here even those run that have nothing to show.
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn every_query_of_the_checklist_runs_on_each_version_for_pg_monitor() {
+    const ALL_QUERIES: &str = r"sed -E 's/if :(has_[a-z_]+|archives)/if true/' ~/checks.sql";
+    for backend in [Backend::Process, Backend::Docker(17), Backend::Docker(19)] {
+        let Some(env) = TestEnv::on(backend) else { return };
+        let mut lab = BackgroundLab::start(&env, &["--standbys", "1"]);
+        for node in ["p", "s1"] {
+            let script = format!("{ALL_QUERIES} | PGOPTIONS='-c role=pg_monitor' psql -X -v ON_ERROR_STOP=1");
+            let output = sh(&env, node, &script);
+            assert!(
+                output.contains("segments_waiting") && output.contains("copied"),
+                "{output}"
+            );
+        }
+        lab.terminate(Signal::TERM);
+    }
+}
+
 /// The image of the tests has no editor.
 #[lab_test]
 #[ignore = "long: the extended suite runs it"]

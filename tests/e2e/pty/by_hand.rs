@@ -203,6 +203,20 @@ const FULL_DISK: &[Detour] = &[
         "CHECKPOINT",
         &[Command("sql s2 CHECKPOINT"), Sees("went to s2, but this step is for p")],
     ),
+    (
+        "CHECKPOINT",
+        &[
+            Shell(
+                "p",
+                r#"psql -c "SELECT pg_copy_physical_replication_slot('s1', 'saved'), pg_drop_replication_slot('s1')""#,
+            ),
+            Sees("The slot of s1 has been dropped"),
+            Shell(
+                "p",
+                r#"psql -c "SELECT pg_copy_physical_replication_slot('saved', 's1'), pg_drop_replication_slot('saved')""#,
+            ),
+        ],
+    ),
 ];
 
 const NOT_A_BACKUP: &[Detour] = &[

@@ -7,7 +7,7 @@ use crate::support::journal::{HasJournal as _, refusal_of};
 use crate::support::simulated::journals;
 
 /// What is done first, what is refused then, and the commands that the refusal names.
-const REFUSED: [(&[&str], &str, &[&str]); 10] = [
+const REFUSED: [(&[&str], &str, &[&str]); 11] = [
     (
         &["freeze s1", "kill s2", "kill p"],
         "failover",
@@ -21,6 +21,7 @@ const REFUSED: [(&[&str], &str, &[&str]); 10] = [
     ),
     (&[], "follow p s1", &["`switchover s1`"]),
     (&["follow s2 s1"], "follow s1 s2", &["`follow s2 p`"]),
+    (&["follow s2 s1"], "follow p s2", &["`follow s2 p`"]),
     (&["cut p s1"], "switchover s1", &["`heal p s1`"]),
     (&["freeze s1"], "switchover s2", &["`heal`", "`kill s1`"]),
     (&["follow s2 s1"], "rejoin s2", &["`follow s2 p`"]),
