@@ -248,7 +248,7 @@ quantities! {
     "restore_missing" Node Count "writes that are missing on @: #" "acknowledged writes that the restored copy lacks, although they precede its target or it has none" => |m, n| count_or_unknown(m.restored_writes(n).map(|w| w.missing));
     "locked_tables" Node Count "tables on @ that can be read only after its promotion: #" "tables that recovery keeps locked on the restored copy" => |m, n| count_or_unknown(m.restore_of(n).filter(|r| r.end.is_some()).map(|r| r.locked.len() as u64));
     "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| last_handover_phase_time(m, |s| s.rto_ms);
-    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| last_handover_phase_time(m, |s| s.detection_ms);
+    "detection" Lab Time "detection time: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| last_handover_phase_time(m, |s| s.detection_ms);
     "election" Lab Time "time of the election: #" "from the detection until the new primary was chosen, fencing included" => |m| last_handover_phase_time(m, |s| s.election_ms);
     "promotion" Lab Time "time of the promotion: #" "from the election until the new primary accepted writes" => |m| last_handover_phase_time(m, |s| s.promotion_ms);
     "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| last_handover_phase_time(m, |s| s.repoint_ms);
