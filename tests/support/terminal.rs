@@ -27,6 +27,8 @@ use super::screen::text_number;
 
 /// How long something may take on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(90);
+/// Before it opens its screen, replab may have to fetch PostgreSQL, which takes minutes on a busy machine.
+const START_DEADLINE: Duration = Duration::from_mins(10);
 
 /// What the program put into the terminal's clipboard last (OSC 52).
 #[derive(Default)]
@@ -276,7 +278,7 @@ impl Terminal {
     /// Waits until the screen gives something.
     #[track_caller]
     pub fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
-        self.until_parser(what, |parser| probe(&parser.screen().contents()))
+        self.until_parser(DEADLINE, what, |parser| probe(&parser.screen().contents()))
     }
 
     /// Waits until the program asks for the mouse, or lets it go.
@@ -284,7 +286,7 @@ impl Terminal {
     pub fn until_mouse(&self, taken: bool) {
         let mode = |parser: &vt100::Parser<Clipboard>| parser.screen().mouse_protocol_mode();
         let is_so = |parser: &_| (mode(parser) != vt100::MouseProtocolMode::None) == taken;
-        self.until_parser("the mouse", |parser| is_so(parser).then_some(()));
+        self.until_parser(DEADLINE, "the mouse", |parser| is_so(parser).then_some(()));
     }
 
     /// Waits until the program has the terminal: its own screen, and keys as they are pressed.
@@ -295,7 +297,7 @@ impl Terminal {
                 .is_none_or(|modes| !modes.contains(LocalModes::ICANON))
         };
         let taken = |screen: &vt100::Screen| screen.alternate_screen() && raw();
-        self.until_parser("its own screen, and raw keys", |parser| {
+        self.until_parser(START_DEADLINE, "its own screen, and raw keys", |parser| {
             taken(parser.screen()).then_some(())
         });
     }
@@ -304,12 +306,19 @@ impl Terminal {
     #[track_caller]
     pub fn until_copied(&self, part: &str) {
         let has = |parser: &vt100::Parser<Clipboard>| parser.callbacks().0.as_ref().is_some_and(|t| t.contains(part));
-        self.until_parser(&format!("a copy of {part}"), |parser| has(parser).then_some(()));
+        self.until_parser(DEADLINE, &format!("a copy of {part}"), |parser| {
+            has(parser).then_some(())
+        });
     }
 
     #[track_caller]
-    fn until_parser<T>(&self, what: &str, probe: impl Fn(&vt100::Parser<Clipboard>) -> Option<T>) -> T {
-        let end = Instant::now() + DEADLINE;
+    fn until_parser<T>(
+        &self,
+        deadline: Duration,
+        what: &str,
+        probe: impl Fn(&vt100::Parser<Clipboard>) -> Option<T>,
+    ) -> T {
+        let end = Instant::now() + deadline;
         let mut seen = self.seen();
         loop {
             if let Some(found) = probe(&seen.parser) {

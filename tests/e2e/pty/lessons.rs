@@ -118,6 +118,7 @@ fn play(terminal: &mut Terminal, actions: bool) {
 fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool) {
     let Some(env) = TestEnv::on(backend) else { return };
     let mut terminal = Terminal::start(&env, &["play", lesson], size);
+    terminal.until_raw_mode();
     play(&mut terminal, actions);
     terminal.until("all checks to pass", |s| {
         // The line has ✖ and the count of checks if one has failed.
