@@ -327,6 +327,8 @@ impl Program {
             let number = tally.operations.fetch_add(1, Ordering::Relaxed) + 1;
             let mut next = 0;
             if self.attempt(&mut client, number, &mut next).await.is_err() {
+                // The exam can end before this writer has reconnected, if another one already writes again.
+                tally.interrupted.fetch_add(1, Ordering::Relaxed);
                 let mut is_done = false;
                 let is_wrong = loop {
                     client = connect(url).await;
@@ -334,7 +336,6 @@ impl Program {
                         break is_wrong;
                     }
                 };
-                tally.interrupted.fetch_add(1, Ordering::Relaxed);
                 tally.wrong.fetch_add(u64::from(is_wrong), Ordering::Relaxed);
                 drop(client.batch_execute(COUNTED).await);
             }

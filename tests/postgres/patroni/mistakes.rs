@@ -1,5 +1,7 @@
 //! Mistakes in the shell under Patroni: the lab says why a node is broken, and what it shows repairs that.
 
+use std::time::Instant;
+
 use replab_model::Model;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::diagnosis::explanation::Diagnosis;
@@ -8,7 +10,7 @@ use super::{
     assert_holds, assert_holds_for, count_lost_soundly, run_all, set_tag, shell, until, until_cause, until_failed_over,
     until_writes,
 };
-use crate::support::harness::{Harness, name};
+use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::journal::HasJournal as _;
 
 on_both_versions! {
@@ -64,10 +66,19 @@ async fn type_fix(lab: &mut Harness, node: &str, diagnosis: &Diagnosis) {
             || model.patroni.as_ref().unwrap().passes_primary_check(&name(node))
     };
     lab.until_true("Patroni to see it run", is_running).await;
-    lab.command(&format!("restart {node}")).await;
+    restart_when_patroni_is_idle(lab, node).await;
     until_writes(lab, 20).await;
     until(lab, "streaming = 2").await;
     until_all_healthy(lab).await;
+}
+
+/// After `reinit`, a server already streams while its Patroni is still busy. Only Patroni's refusal shows that.
+async fn restart_when_patroni_is_idle(lab: &mut Harness, node: &str) {
+    let end = Instant::now() + DEADLINE;
+    while let Err(why) = lab.try_command(&format!("restart {node}")).await {
+        let is_busy = why.contains("already in progress");
+        assert!(is_busy && Instant::now() < end, "{why}\n{}", lab.journal());
+    }
 }
 
 async fn pause(lab: &mut Harness) {
