@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use crate::support::env::{Backend, TestEnv};
 
+/// Its eight servers need a small machine to themselves, so it has a test of its own.
+const FOUR_MASTERS: &str = "four-masters.toml";
+
 fn cases() -> Vec<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
     let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -24,15 +27,21 @@ fn is_for(backend: Backend, number: usize) -> bool {
     }
 }
 
-/// Plays the cases for this backend and reports the output of each failure.
+/// Plays the cases for this backend.
 fn play_all(backend: Backend) {
-    let Some(env) = TestEnv::on(backend) else { return };
-    let mut failed = Vec::new();
-    for (_, file) in cases()
+    let files = cases()
         .into_iter()
         .enumerate()
-        .filter(|(number, _)| is_for(backend, *number))
-    {
+        .filter(|(number, file)| is_for(backend, *number) && !file.ends_with(FOUR_MASTERS))
+        .map(|(_, file)| file);
+    play(backend, files);
+}
+
+/// Plays these cases, and reports the output of each failure.
+fn play(backend: Backend, files: impl IntoIterator<Item = PathBuf>) {
+    let Some(env) = TestEnv::on(backend) else { return };
+    let mut failed = Vec::new();
+    for file in files {
         let out = env
             .replab(&["play", file.to_str().unwrap(), "--headless"])
             .output()
@@ -75,4 +84,11 @@ fn the_cases_pass_in_docker_on_17() {
 #[ignore = "long: the extended suite runs it"]
 fn the_cases_pass_in_docker_on_18() {
     play_all(Backend::Docker(18));
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn four_masters_pass_in_docker() {
+    let file = cases().into_iter().find(|file| file.ends_with(FOUR_MASTERS)).unwrap();
+    play(Backend::Docker(18), [file]);
 }

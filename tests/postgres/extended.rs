@@ -14,9 +14,17 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// other tests.
 const MANUAL_ONLY: [&str; 3] = ["e2e::screenshots::", "mismatches::hunt", "runner::"];
 
-/// Parts of the names of tests that fail beside others. Lesson 69 allows ten seconds for a restart, and two browsers
-/// with a class behind them need both cores of a small machine.
-const ALONE: [&str; 3] = ["69-restart-all-nodes", "::lesson_69::", "::two_students_play_"];
+/// Parts of the names of tests that fail beside others.
+const ALONE: [&str; 6] = [
+    // Lesson 24 allows one second to notice a crash, and lesson 69 ten seconds for a restart.
+    "24-automatic-failover",
+    "::lesson_24::",
+    "69-restart-all-nodes",
+    "::lesson_69::",
+    // These need both cores of a small machine: two browsers with a class, and four primaries with their standbys.
+    "::two_students_play_",
+    "cases::four_masters_",
+];
 
 #[derive(clap::Args)]
 pub struct SuiteOptions {
