@@ -187,7 +187,16 @@ async fn wait_for_streaming(lab: &Context, subscription: &ResolvedSubscription) 
     let control = lab.control_connection(from)?;
     let names = [plan.name()];
 
-    if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
+    // A subscriber that can't apply its first change is connected too briefly to be seen streaming.
+    let has_sent_changes = sql::has_sent_changes(&plan.name());
+    let has_started = || async {
+        if control.is_streaming_to_all(&names).await? {
+            return Ok(true);
+        }
+        control.has_row(&has_sent_changes).await
+    };
+
+    if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, has_started).await? {
         let limit = STREAM_TIMEOUT.as_secs();
         return Err(Failure::Other(format!(
             "{to} has received no changes from {from} after {limit} s; its log says why"

@@ -218,6 +218,15 @@ pub const STREAMING: &str = "\
 SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_activity(NULL) a USING (pid)
 WHERE s.state = 'streaming'";
 
+/// A row once changes have been sent through this logical slot. Unlike the state `streaming`, this lasts when the
+/// subscriber fails to apply them and disconnects.
+pub fn has_sent_changes(slot: &str) -> String {
+    format!(
+        "SELECT slot_name FROM pg_stat_replication_slots WHERE total_txns > 0 AND slot_name = {}",
+        literal(slot)
+    )
+}
+
 /// A row if a standby streams through this slot, whatever its name.
 pub fn streams_through_slot(slot: &str) -> String {
     format!(
