@@ -113,25 +113,30 @@ impl Drop for RunningBuild {
     }
 }
 
-/// Reports the build's phases until it ends. If it fails, its last message is the error.
+/// Reports the build's phases until it ends. If it fails, its last message is the error, and what its tools have
+/// printed is reported too, because that has the cause.
 async fn forward_build_progress(
     mut building: RunningBuild,
     operation: &str,
     image_name: &str,
     progress: &ProgressSender,
 ) -> Result<()> {
+    let report = |text: &str| {
+        // The build continues even if the progress receiver is gone.
+        let _ = progress.send(format!("building {image_name}: {}", escape_control_chars(text)));
+    };
+
     let mut last_message = String::new();
+    let mut tool_output = Vec::new();
     if let Some(stderr) = building.0.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             let Some(message) = line.strip_prefix(LINE_PREFIX) else {
+                tool_output.push(line);
                 continue;
             };
             match message.strip_prefix("phase ") {
-                Some(phase) => {
-                    // The build continues even if the progress receiver is gone.
-                    let _ = progress.send(format!("building {image_name}: {}", escape_control_chars(phase)));
-                }
+                Some(phase) => report(phase),
                 None => message.clone_into(&mut last_message),
             }
         }
@@ -140,6 +145,10 @@ async fn forward_build_progress(
     let status = building.0.wait().await.failed(operation)?;
     if status.success() {
         return Ok(());
+    }
+
+    for line in &tool_output {
+        report(line);
     }
 
     let why = last_message.strip_prefix("error: ").unwrap_or(&last_message);
@@ -181,6 +190,13 @@ mod tests {
         let (result, phases) = run_script("echo 'replab-image: phase pack x' >&2; echo noise >&2").await;
         assert!(result.is_ok());
         assert_eq!(phases, ["building x: pack x"]);
+    }
+
+    #[tokio::test]
+    async fn a_failed_build_reports_what_its_tools_printed() {
+        let (result, reported) = run_script("echo 'dpkg: no space left' >&2; exit 1").await;
+        assert!(result.is_err());
+        assert_eq!(reported, ["building x: dpkg: no space left"]);
     }
 
     #[tokio::test]
