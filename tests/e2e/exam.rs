@@ -194,7 +194,8 @@ fn application_that_gives_up_or_only_reads_fails() {
         "$REPLAB_STANDBY/lab",
         "$REPLAB_NODE_S1/lab?target_session_attrs=standby",
     );
-    let report = exam(&env, "--only promotion --recover 5s", &picky, 1);
+    // On a busy machine, a short warm-up sees the query too rarely to call it regular work.
+    let report = exam(&env, "--only promotion --recover 5s --warm-up default", &picky, 1);
     assert!(
         report.trials[0].why.contains("`table keyed` no longer runs"),
         "{report:?}"

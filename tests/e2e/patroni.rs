@@ -61,10 +61,10 @@ fn programs_are_fetched_only_for_a_lab_that_needs_them() {
     assert!(run("run --fresh -- true").status.success());
     assert!(text(&run("doctor")).contains("pip fetches it for the first lab that needs it"));
     assert!(text(&run("list --no-fetch")).contains("[needs Patroni]"));
-    let refused = run("play 69 --headless --no-fetch");
+    let refused = run("play 64 --headless --no-fetch");
     assert!(!refused.status.success() && text(&refused).contains("--no-fetch forbids"));
 
-    let played = run("play 69 --headless");
+    let played = run("play 64 --headless");
     assert!(played.status.success(), "{}", text(&played));
     assert!(text(&played).contains("fetched Patroni 4.") && text(&played).contains("fetched etcd 3."));
     let list = text(&run("list --no-fetch"));

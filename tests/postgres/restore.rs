@@ -213,7 +213,8 @@ async fn unreachable_targets_leave_no_node(mut harness: Harness) {
     assert_refused(&mut harness, "restore r to late", "The archive has a hole").await;
     harness.command("heal").await;
     harness.command("restore-point unarchived").await;
-    assert_refused(&mut harness, "restore r to unarchived", "isn't archived yet").await;
+    // The rest of the message depends on whether the last sample of p came in time.
+    assert_refused(&mut harness, "restore r to unarchived", "The later WAL is").await;
     harness.command("restore r to late").await;
     assert_eq!(counts(&mut harness, "r").await, [18, 0, 0]);
     harness.close().await;

@@ -36,8 +36,8 @@ use super::firewall::Firewall;
 use super::journal::HasJournal;
 use super::patroni::PatroniSetup;
 
-/// How long something may take on a busy machine.
-pub const DEADLINE: Duration = Duration::from_mins(1);
+/// How long something may take on a busy machine. There, Patroni takes more than a minute to demote and rewind a node.
+pub const DEADLINE: Duration = Duration::from_mins(3);
 /// The first lab in Docker makes a template for each group, and one takes most of a minute on a busy machine.
 const START_DEADLINE: Duration = Duration::from_mins(5);
 

@@ -174,7 +174,9 @@ async fn killed_patroni_leaves_two_primaries(lab: &mut Harness) {
     until_writes(lab, 100).await;
     assert_holds(lab, "clients_at = p");
 
+    // p connects to the new leader once before it is rewound.
     lab.command("patroni start p").await;
+    until(lab, "timeline(p) = 2").await;
     until(lab, "streaming = 2").await;
     assert!(count_lost_soundly(lab).await >= 90);
 }

@@ -13,6 +13,9 @@ const DEADLINE: Duration = Duration::from_mins(3);
 /// ttyd draws on a canvas, so the text comes from its terminal emulator.
 const SCREEN_TEXT: &str = "Array.from({length: term.rows}, (_, row) => \
     term.buffer.active.getLine(term.buffer.active.baseY + row).translateToString(true).trimEnd()).join('\\n')";
+/// The hub's page for a starting seat never moves on if the browser has aborted loading its scripts (see [`Tab::new`]).
+const RELOAD_IF_SEAT_IS_PENDING: &str =
+    "if (location.pathname.includes('/spawn-pending/') && performance.now() > 30000) location.reload()";
 /// What a terminal would send for a key, the key's name and code in a browser, and its modifiers (2 is Ctrl).
 const SPECIAL_KEYS: [(&str, &str, u32, u32); 5] = [
     ("\r", "Enter", 13, 0),
@@ -85,6 +88,7 @@ impl Tab {
                 return found;
             }
             assert!(Instant::now() < end, "timed out waiting for {what}:\n{text}");
+            self.browser().eval(RELOAD_IF_SEAT_IS_PENDING);
             std::thread::sleep(Duration::from_millis(50));
         }
     }
