@@ -1,7 +1,7 @@
 //! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a
 //! beginner makes mistakes first.
 
-use super::learner::Act::{Command, Instead, Key, Retry, Sees, Shell, TypesOutside};
+use super::learner::Act::{Command, ForgetsReload, Instead, Key, Retry, Sees, Shell, TypesOutside};
 use super::learner::{Act, Detour, play};
 use crate::support::env::Backend;
 use crate::support::patroni;
@@ -88,7 +88,7 @@ const BY_HAND: &[Detour] = &[
     (
         "names = ''",
         &[
-            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = ''""#),
+            ForgetsReload("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = ''""#),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
@@ -149,7 +149,7 @@ const SYNC_BLOCKS: &[Detour] = &[
             Sees("this step asks for sync first 1 (s1)"),
             Shell("s1", "psql -c 'SELECT 1'"),
             Sees("this is s1's shell"),
-            Shell(
+            ForgetsReload(
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'""#,
             ),
@@ -186,7 +186,7 @@ const DIVERGED: &[Detour] = &[
         &[
             Shell("s1", "psql -c 'SELECT 1'"),
             Sees("this is s1's shell"),
-            Shell(
+            ForgetsReload(
                 "s2",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S1_HOST port=$S1_PORT'""#,
             ),
@@ -240,7 +240,7 @@ const NOT_A_BACKUP: &[Detour] = &[
                 "p",
                 "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload",
             ),
-            Shell("s2", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'""#),
+            ForgetsReload("s2", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'""#),
             Sees("on s2, postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
@@ -288,7 +288,7 @@ const BUILD_A_STANDBY: &[Detour] = &[
             Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
             Sees("The role replicator lacks REPLICATION"),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
-            Shell(
+            ForgetsReload(
                 "p",
                 "echo 'host all replicator all scram-sha-256' >> $PGDATA/pg_hba.conf",
             ),
@@ -319,7 +319,7 @@ const BUILD_A_STANDBY: &[Detour] = &[
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#,
             ),
             Sees("You have set synchronous_standby_names on s1, but only the primary p uses it"),
-            Shell(
+            ForgetsReload(
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#,
             ),
@@ -353,7 +353,7 @@ const FAIL_OVER: &[Detour] = &[
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=typo'"; pg_ctl reload"#,
             ),
             Sees("the role"),
-            Shell(
+            ForgetsReload(
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'""#,
             ),
@@ -501,7 +501,7 @@ const ORDER_OF_CHECKS: &[Detour] = &[
         &[
             Key("L"),
             Sees("this task gives you only the shells"),
-            Shell(
+            ForgetsReload(
                 "s1",
                 "echo \"primary_conninfo = 'host=$P_HOST port=1'\" >> $PGDATA/postgresql.auto.conf",
             ),

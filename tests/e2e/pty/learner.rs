@@ -1,5 +1,7 @@
 //! A learner who plays a lesson at 80x24, and types into the shell pane exactly the commands that the screen shows.
 
+use std::time::UNIX_EPOCH;
+
 use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Step, StepKind};
 
@@ -7,6 +9,7 @@ use super::shell_pane::LEAVE;
 use super::{SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::hosting::tab::Tab;
+use crate::support::hosting::wait_until;
 use crate::support::screen::{lesson_lines, shown_commands, text_number};
 use crate::support::terminal::{Terminal, number_after};
 
@@ -21,6 +24,8 @@ pub enum Act {
     Shell(&'static str, &'static str),
     /// Like [`Act::Shell`], in place of the turn's own commands.
     Instead(&'static str, &'static str),
+    /// Like [`Act::Shell`], for a command that changes a configuration file without a reload.
+    ForgetsReload(&'static str, &'static str),
     /// Presses this key outside the shell.
     Key(&'static str),
     /// Types a shell command outside the shell, which the screen must point out.
@@ -125,6 +130,13 @@ fn focused_shell(screen: &str) -> Option<String> {
 fn shell_has_keys(screen: &str) -> bool {
     let key_line = screen.trim_end().lines().last().unwrap_or_default();
     key_line.contains("F12 leaves") || key_line.contains("Ctrl-C clears the line")
+}
+
+/// `pg_stat_file` gives whole seconds, so the lab can't see a change that is made in the second of the last reload.
+fn wait_for_next_second() {
+    let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let start = second();
+    wait_until("the next second", || second() > start);
 }
 
 /// What tells a turn from the next one.
@@ -367,6 +379,11 @@ impl<S: Screen> Learner<S> {
         match act {
             Act::Shell(node, command) | Act::Instead(node, command) => {
                 self.enter_any_shell(node);
+                self.run(command);
+            }
+            Act::ForgetsReload(node, command) => {
+                self.enter_any_shell(node);
+                wait_for_next_second();
                 self.run(command);
             }
             Act::Key(key) => {
