@@ -73,7 +73,8 @@ fn follow_past_the_fork() -> Vec<Step> {
 }
 
 /// Lets s1 write WAL of its own, so that it continues in the middle of one of p's records. The error depends on the
-/// bytes there, so both begin a new segment, and p fills its start with a known text.
+/// bytes there, so both begin a new segment, and p fills its first half with a known text. How far s1 gets
+/// varies, because even the lab's queries may write WAL there, by pruning pages.
 fn return_after_running_as_primary() -> Vec<Step> {
     let has_received_all = "SELECT bool_and(flush_lsn >= pg_current_wal_lsn()) FROM pg_stat_replication";
     steps([
@@ -81,7 +82,7 @@ fn return_after_running_as_primary() -> Vec<Step> {
         vec![Step::UntilTrue("p", has_received_all)],
         run(&[
             "shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start && pg_ctl stop",
-            "sql p SELECT pg_logical_emit_message(false, 'filler', repeat('x', 8000))",
+            "sql p SELECT pg_logical_emit_message(false, 'filler', repeat('x', 500000))",
             WRITE_WAL,
             "shell s1 touch $PGDATA/standby.signal && pg_ctl start",
         ]),
@@ -179,7 +180,10 @@ cases! {
         run(&["shell s2 pg_ctl restart; true"]),
     ]);
     stray_timeline_in_the_archive: "timeline-not-a-child" on "r", steps([
-        run(&["archive on", "restart p", "backup old", "archive switch", "restore t archive on", "remove t"]),
+        run(&["archive on", "restart p", "backup old", "archive switch", "restore t archive on"]),
+        // The fix repairs only r, so p must have its own problem before the test notes which nodes are healthy.
+        vec![Step::Until("p", "foreign-timeline")],
+        run(&["remove t"]),
         restore_new_backup(&[RESTORE_COMMAND]),
     ]);
     standby_ahead: "standby-ahead" on "s1", steps([
