@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::super::browser::Browser;
+use super::wait_until;
 
 const WINDOW: (u32, u32) = (1280, 720);
 /// Several seats may start at once on a busy machine.
@@ -48,7 +49,12 @@ impl Tab {
     pub fn open(&self, url: &str) {
         let mut browser = self.browser();
         browser.eval("window.isEarlierPage = true");
-        browser.call("Page.navigate", json!({"url": url}));
+        // The browser gives up on a page when another test changes the machine's networks.
+        wait_until("the networks stay the same while a page loads", || {
+            let navigation = browser.call("Page.navigate", json!({"url": url}));
+            println!("{url}: {navigation}");
+            navigation["errorText"] != "net::ERR_NETWORK_CHANGED"
+        });
         browser.until("!window.isEarlierPage && document.readyState === 'complete'");
     }
 
