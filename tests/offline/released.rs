@@ -325,7 +325,8 @@ fn recordings_keep_the_released_spelling() {
 }
 
 /// Fields whose values are sentences, which may be reworded, and the version of the program.
-const PROSE: [&str; 11] = [
+const PROSE: [&str; 12] = [
+    "explanation",
     "losses",
     "detail",
     "cause",
@@ -383,6 +384,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-28",
         "lesson-08-learner",
         "sandbox-expire-failover",
+        "sandbox-failover-warning",
         "sandbox-patroni",
         "sandbox-trace-watch-archive-shell-failover",
     ] {
@@ -429,6 +431,18 @@ fn a_hand_in_of_a_copy_with_encoded_answers_gets_the_same_grades() {
     assert_same_values(&format!("{ROOT}/tests/released/7f14deec/homework/grade.json"), &grades);
     assert_eq!(grades["students"][0]["hand_ins"][0]["replab"], "0.1.0");
     replab_scenario::load(&format!("{ROOT}/tests/released/7f14deec/homework/slots-students.toml")).unwrap();
+}
+
+#[test]
+fn a_released_drill_gets_the_same_grades_and_report() {
+    let folder = format!("{ROOT}/tests/released/e77a63f5/homework");
+    let grades = printed_for_homework("e77a63f5", "grade drill.replab --lesson course/02-reports.toml");
+    assert_same_values(&format!("{folder}/grade.json"), &grades);
+
+    let hand_in = fs::read(format!("{folder}/drill.replab")).unwrap();
+    let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
+    assert_same_values(&format!("{folder}/drill.json"), &json!(report));
+    replab_scenario::load(&format!("{folder}/02-reports-students.toml")).unwrap();
 }
 
 #[test]
