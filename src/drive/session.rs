@@ -7,7 +7,7 @@ use futures_util::future::{FutureExt as _, JoinAll, Map, join_all};
 use replab_model::NodeName;
 use replab_model::cluster::messages::Msg;
 use replab_pg::console::{Console, QueryLimits};
-use replab_pg::control::{Control, ServerError};
+use replab_pg::control::{Control, ServerError, sanitized_statement};
 use replab_pg::sql::rows::TextRows;
 use replab_pg::sql::waits;
 use tokio::sync::mpsc;
@@ -137,7 +137,7 @@ impl Session {
             };
 
             answered = Instant::now();
-            if let Some(wait) = found.pop()
+            if let Some(wait) = found.pop().as_deref().map(sanitized_statement)
                 && shown.as_ref() != Some(&wait)
             {
                 let text = format!("waits for {wait}");

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 
 pub use error::{ControlError, ServerError};
 pub use inspection::SubscriptionReading;
+pub use record::sanitized_statement;
 use replab_model::lock_ignoring_poison;
 use session::ControlSession;
 use tokio::sync::Mutex as AsyncMutex;

@@ -173,7 +173,7 @@ pub(super) fn table_name(oid: u32) -> String {
 
 /// The longest open transaction that has written, in words: process, age and last statement.
 pub const OPEN_WRITER: &str = "\
-SELECT format('process %s, open for %s s, last statement `%s`', pid, date_part('epoch', clock_timestamp() - xact_start)::bigint, left(query, 120))
+SELECT format('process %s, open for %s s, last statement: %s', pid, date_part('epoch', clock_timestamp() - xact_start)::bigint, left(query, 120))
 FROM pg_stat_get_activity(NULL) WHERE backend_xid IS NOT NULL AND pid <> pg_backend_pid() ORDER BY xact_start LIMIT 1";
 
 pub(super) const SENDER_NAMES: &str =

@@ -6,7 +6,7 @@ use replab_model::NodeName;
 use replab_model::cluster::messages::OpOutput;
 use replab_model::cluster::nodes::sample::NodeObservation;
 use replab_pg::conf::{self, Setting, Upstream};
-use replab_pg::control::Control;
+use replab_pg::control::{Control, sanitized_statement};
 use replab_pg::polling::Polling;
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob};
@@ -251,6 +251,7 @@ pub async fn detect_blocked_startup(lab: &Context, name: &NodeName, upstream: &N
             continue;
         };
 
+        let writer = sanitized_statement(&writer);
         let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
         if started.elapsed() >= BLOCKED_TIMEOUT {
             return Failure::Other(why);

@@ -62,8 +62,8 @@ impl RecordFields {
     }
 }
 
-/// A session's statement, cut off where a password may follow.
-pub(super) fn sanitized_statement(statement: &str) -> String {
+/// A session's statement, or a text that ends with one, cut off where a password may follow.
+pub fn sanitized_statement(statement: &str) -> String {
     let lowercase = statement.to_ascii_lowercase();
     let starts = ["password", "://"].into_iter().filter_map(|mark| lowercase.find(mark));
     match starts.min() {

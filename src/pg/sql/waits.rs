@@ -17,7 +17,7 @@ pub const LOCK_ERRORS: [&str; 2] = ["55P03", "40P01"];
 pub fn describe_wait(pid: i32) -> String {
     format!(
         "SELECT coalesce((
-    SELECT format('a lock of process %s (%s), open for %s s, last statement `%s`', h.pid, coalesce(nullif(h.application_name, ''), h.backend_type),
+    SELECT format('a lock of process %s (%s), open for %s s, last statement: %s', h.pid, coalesce(nullif(h.application_name, ''), h.backend_type),
         coalesce(date_part('epoch', clock_timestamp() - h.xact_start), 0)::bigint, left(h.query, 120))
     FROM pg_stat_get_activity(NULL) h WHERE w.wait_event_type = 'Lock' AND h.pid = ANY (pg_blocking_pids(w.pid)) ORDER BY h.xact_start LIMIT 1),
     CASE WHEN w.wait_event = 'SyncRep' THEN 'a synchronous standby' WHEN w.wait_event ILIKE 'libpqwalreceiver%' THEN 'an answer from its publisher' END)

@@ -254,7 +254,8 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
     let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     let named = format!("a lock of process {pid} (test client)");
     for command in ["conflict-policy last-writer", "diff a b"] {
-        holder.batch_execute("BEGIN; LOCK replab.items").await.unwrap();
+        let lock = "BEGIN; LOCK replab.items; CREATE ROLE r PASSWORD 'hunter2'; DROP ROLE r";
+        holder.batch_execute(lock).await.unwrap();
         servers
             .lab
             .session
@@ -269,6 +270,9 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
                 m.nodes[0].phase.as_ref().is_some_and(|text| text.contains(&named))
             })
             .await;
+
+        let shown = servers.lab.model().nodes[0].phase.clone().unwrap();
+        assert!(shown.contains("LOCK") && !shown.contains("hunter2"), "{shown}");
 
         // Longer than a call on the control connection may take.
         let sampler =
