@@ -316,6 +316,7 @@ fn failing_archiver_of_the_user_is_a_problem() {
     lab.settle();
     assert!(lab.has(finding("p", Symptom::NotArchiving), Tone::Good));
     assert_eq!(lab.model.status().nodes[0].findings().count(), 0);
+    assert!(lab.model.status().healthy);
     assert_snapshot!(journals());
 }
 

@@ -138,8 +138,9 @@ impl<'a> Model<'a> {
             (command, text)
         } else {
             let command = format!("rejoin {name}");
-            let text =
-                format!("The standby {name} can't use this slot any more. `{command}` brings it back with a new slot.");
+            let text = format!(
+                "The standby {name} can't use this slot any more. `{command}` gives it a new slot, and may replace its data with a new base backup."
+            );
             (command, text)
         };
         Diagnosis {
