@@ -99,6 +99,20 @@ const BY_HAND: &[Detour] = &[
             Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D copy -c fast"),
             Sees("The copy is in ~/copy"),
             Shell("s1", "rm -r copy"),
+            // A problem that begins in the first two seconds of a step isn't attributed to the learner.
+            Shell("s1", "sleep 2; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -c fast"),
+            Shell("s1", "pg_ctl start -l ~/server.log"),
+            Sees("Without -R, s1 has started as a second primary"),
+            Sees("After Ctrl-] or F12, Y shows a fix"),
+            Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
+            Shell("s1", "echo '*:*:*:replicator:secret' >> ~/.pgpass"),
+            Shell(
+                "s1",
+                "pg_basebackup -h $P_HOST -p $P_PORT -U replicator -D $PGDATA -c fast -R",
+            ),
+            Shell("s1", "pg_ctl start -l ~/server.log"),
+            Sees("Without -d application_name=s1"),
+            Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
         ],
     ),
 ];

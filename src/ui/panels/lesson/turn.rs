@@ -32,8 +32,12 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         .side_effect(model)
         .is_some_and(|effect| effect.has_changed_history)
     {
-        return turn
-            .instruction("the step's commands can't repair this. `Y` shows those that can, and `[` starts over");
+        let keys = if view.focused_shell().is_some() {
+            "After `Ctrl-]` or `F12`, `Y` shows a fix and `[` starts over"
+        } else {
+            "`Y` shows a fix, and `[` starts over"
+        };
+        return turn.instruction(&format!("the step's commands alone can't repair this. {keys}"));
     }
 
     let commands = script.current_step().map_or(&[][..], Step::commands);
