@@ -170,3 +170,31 @@ fn the_sql_window_leaves_the_statement_visible() {
         "{drawn}"
     );
 }
+
+#[test]
+fn a_turn_for_the_shell_says_how_to_leave_psql() {
+    let script = replab_scenario::load("02").unwrap().script;
+    let first_turn = script.steps.iter().position(|step| step.by_learner).unwrap();
+    let mut lab = reads(&script, first_turn);
+    lab.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(lab.shared.now);
+
+    let wrapped_line = format!("lab=# echo {}", "x".repeat(80));
+    for (output, is_in_psql) in [
+        ("p$ ", false),
+        ("lab=# ", true),
+        ("lab=*> ", true),
+        ("lab=# echo 'host' >> file\r\nlab-# ", true),
+        (wrapped_line.as_str(), true),
+        ("lab=# exit\r\np$ ", false),
+        ("p$ echo '\r\n> ", false),
+    ] {
+        let mut shell = ShellScreen::new(name("p"));
+        shell.process_output(output.as_bytes());
+        let mut view = view();
+        view.shell.screens.push(shell);
+        view.enter_shell(name("p"));
+
+        let drawn = picture(&lab, &view, SMALL);
+        assert_eq!(drawn.contains(r"\q"), is_in_psql, "{drawn}");
+    }
+}

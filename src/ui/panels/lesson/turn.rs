@@ -183,6 +183,9 @@ impl Turn<'_> {
                     shell.node
                 )
             }
+            (Some(shell), Some(_)) if shell.is_in_psql() => {
+                r"you are in psql: leave it with `\q`, then type this".to_owned()
+            }
             (Some(_), Some(_)) if nodes.len() > 1 => {
                 format!("type each line on the node in its prompt; `{NEXT_SHELL_KEY}` switches shells")
             }

@@ -56,6 +56,29 @@ impl ShellScreen {
         let is_shell = prompt == format!("{}$", self.node);
         (is_psql || is_shell) && usize::from(column) == prompt.len() + 1
     }
+
+    /// Whether the line that is being typed begins with a prompt of psql.
+    pub(crate) fn is_in_psql(&self) -> bool {
+        let terminal = self.terminal();
+        if self.ended.is_some() || terminal.alternate_screen() || terminal.scrollback() > 0 {
+            return false;
+        }
+
+        let (mut row, _) = terminal.cursor_position();
+        while row > 0 && terminal.row_wrapped(row - 1) {
+            row -= 1;
+        }
+        let line = terminal.rows(0, terminal.size().1).nth(row.into()).unwrap_or_default();
+        line.split(' ').next().is_some_and(is_psql_prompt)
+    }
+}
+
+/// Recognises `lab=#`, also in an unfinished statement (`lab-#`, `lab(#`) and in a transaction (`lab=*#`).
+fn is_psql_prompt(word: &str) -> bool {
+    let Some(start) = word.strip_suffix(['#', '>']) else {
+        return false;
+    };
+    start.trim_end_matches(['*', '!']).ends_with(['=', '-', '('])
 }
 
 impl View {
