@@ -102,3 +102,28 @@ fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
     let drawn = picture(&lab.model, &view, (80, 24));
     assert!(drawn.contains("┃ my own row"), "{drawn}");
 }
+
+#[test]
+fn the_first_of_two_errors_is_shown_in_full_on_a_small_screen() {
+    let steps = r#"step = [
+        { sql = "INSERT INTO greeting VALUES ('hello from s1')", on = "s1", error = "25006" },
+        { sql = "CREATE TABLE mine (n int)", on = "s1", error = "25006" },
+        { observe = "Both were refused." },
+    ]"#;
+    let mut lab = Lab::live(steps, true);
+    for verb in ["INSERT", "CREATE TABLE"] {
+        let message = format!("cannot execute {verb} in a read-only transaction");
+        lab.answer(SqlResult {
+            error: Some(("25006".into(), message)),
+            ..SqlResult::default()
+        });
+    }
+
+    let drawn = picture(&lab.model, &view(), (80, 24));
+    for text in [
+        "→ SQLSTATE 25006: cannot execute INSERT in a read-only transaction",
+        "s1: CREATE TABLE mine",
+    ] {
+        assert!(drawn.contains(text), "{text}\n{drawn}");
+    }
+}

@@ -112,7 +112,21 @@ pub(super) fn statement_lines(
         rows.remove(bare.unwrap_or(0));
     }
 
-    rows.iter().map(|row| row.clipped_line(width, theme)).collect()
+    // The lines that are left over show errors in full.
+    let mut spare_lines = max_lines - rows.len();
+    let mut lines = Vec::new();
+    for row in &rows {
+        let full = row.full_lines(width, theme);
+        let extra_lines = full.len().saturating_sub(1);
+        let has_error = row.answers.iter().any(|answer| answer.is_error);
+        if has_error && extra_lines <= spare_lines {
+            spare_lines -= extra_lines;
+            lines.extend(full);
+        } else {
+            lines.push(row.clipped_line(width, theme));
+        }
+    }
+    lines
 }
 
 impl StatementRow<'_> {
