@@ -20,6 +20,21 @@ const WRITE: &str = r#"case $1 in /*) ;; *) cd "$PGDATA" || exit ;; esac
 new=$HOME/.edit.$$; trap 'rm -f "$new"' EXIT
 cat >"$new" && [ $(wc -c <"$new") = "$2" ] && cat "$new" >"$1""#;
 
+/// The editors for a user who hasn't chosen one, the easiest first: the program, and the command that starts it.
+/// nano lists its keys itself. vim shows them in its status line. A plain vi has none, so they are printed beforehand.
+const DEFAULT_EDITORS: [(&str, &str); 3] = [
+    ("nano", "nano"),
+    (
+        "vim",
+        r#"vim -c 'set laststatus=2' -c "let &statusline = '$REPLAB_VI_KEYS'""#,
+    ),
+    (
+        "vi",
+        r#"printf '%s\nPress Enter to open vi. ' "$REPLAB_VI_KEYS"; read -r _; vi"#,
+    ),
+];
+const VI_KEYS: &str = "i starts typing | Esc :wq Enter saves and quits | Esc :q! Enter discards";
+
 pub(super) struct Editor {
     pub lab: Option<String>,
     node: NodeName,
@@ -58,13 +73,8 @@ impl Editor {
         let copy = dir.path().join(Path::new(file).file_name().unwrap_or("file".as_ref()));
         std::fs::write(&copy, &before)?;
 
-        // The editor runs through a shell, as in git, because the variable may have arguments.
-        let editor = choose_editor()?;
-        let status = Command::new("sh")
-            .args(["-c", &format!("{editor} \"$1\""), "sh"])
-            .arg(&copy)
-            .status()
-            .await?;
+        let (editor, command) = choose_editor()?;
+        let status = editor_process(&command, &copy).status().await?;
 
         if !status.success() {
             bail!(UsageError(format!(
@@ -121,18 +131,48 @@ impl Editor {
     }
 }
 
-fn choose_editor() -> Result<String, UsageError> {
+/// The editor's name, and the command that starts it.
+fn choose_editor() -> Result<(String, String), UsageError> {
     let named = ["VISUAL", "EDITOR"]
         .into_iter()
         .filter_map(|name| std::env::var(name).ok())
         .find(|v| !v.is_empty());
-    let installed = || {
-        ["nano", "vi"]
-            .into_iter()
-            .find(|editor| find_in_path(editor).is_some())
-            .map(str::to_owned)
-    };
-    named
-        .or_else(installed)
-        .ok_or_else(|| UsageError("neither nano nor vi is installed: set EDITOR".to_owned()))
+    if let Some(editor) = named {
+        return Ok((editor.clone(), editor));
+    }
+
+    for (program, command) in DEFAULT_EDITORS {
+        if find_in_path(program).is_some() {
+            return Ok((program.to_owned(), command.to_owned()));
+        }
+    }
+    Err(UsageError("neither nano nor vi is installed: set EDITOR".to_owned()))
+}
+
+/// The editor runs through a shell, as in git, because its command may have arguments.
+fn editor_process(command: &str, file: &Path) -> Command {
+    let mut process = Command::new("sh");
+    process.args(["-c", &format!("{command} \"$1\""), "sh"]).arg(file);
+    process.env("REPLAB_VI_KEYS", VI_KEYS);
+    process
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Stdio;
+
+    use super::*;
+
+    #[test]
+    fn vi_and_vim_come_with_their_keys() {
+        for (program, command) in DEFAULT_EDITORS {
+            let mocked = format!("{program}() {{ echo \"$@\"; }}; {command}");
+            let mut process = editor_process(&mocked, Path::new("my file"));
+            let output = process.as_std_mut().stdin(Stdio::null()).output().unwrap();
+
+            let printed = String::from_utf8(output.stdout).unwrap();
+            assert_eq!(printed.contains(VI_KEYS), program != "nano", "{printed}");
+            assert!(printed.ends_with("my file\n"), "{printed}");
+        }
+    }
 }
