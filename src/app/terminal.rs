@@ -117,6 +117,10 @@ pub async fn show_lab_until_quit(
     let mut drawn_at = Instant::now();
     let mut next_frame_at = drawn_at;
     let mut progress = ProgressTracker::default();
+    let next_in_course = match live.session.lab.shared.lesson() {
+        Some(script) => NextLesson::in_course(&course, script, mode.on_core_path),
+        None => NextLesson::default(),
+    };
     // A class follows its own plan.
     let mut chapter_to_resume = match live.session.lab.shared.lesson() {
         Some(script) if mode.class.is_none() && can_be_resumed(script, &course) => {
@@ -144,7 +148,7 @@ pub async fn show_lab_until_quit(
                 live.screen.view.next_lesson = match planned {
                     Some(planned) => planned,
                     None if progress.has_another_cause => NextLesson::AnotherCause,
-                    None => NextLesson::in_course(&course, script, mode.on_core_path),
+                    None => next_in_course.clone(),
                 };
             }
             live.draw()?;

@@ -52,6 +52,12 @@ pub struct CourseLesson {
 }
 
 impl CourseLesson {
+    /// This only searches the text, because parsing every lesson of a course would delay the lab's start.
+    fn is_built_in_drill(&self) -> bool {
+        let shipped = crate::SHIPPED.iter().find(|(name, _)| *name == self.source);
+        shipped.is_some_and(|(_, text)| text.contains("\n[[variant]]"))
+    }
+
     /// Whether `name` is its number, its file name, or that name without the number.
     fn is_called(&self, name: &str) -> bool {
         if let Ok(number) = name.parse::<u32>() {
@@ -153,6 +159,16 @@ impl Course {
     pub fn next_after(&self, source: &str, core_only: bool) -> Option<&CourseLesson> {
         let mut later = self.lessons.iter().skip_while(|lesson| lesson.source != source).skip(1);
         later.find(|lesson| lesson.is_core || !core_only)
+    }
+
+    /// Whether the lesson with this source is on the core path.
+    pub fn is_core_lesson(&self, source: &str) -> bool {
+        self.lesson_of(source).is_some_and(|lesson| lesson.is_core)
+    }
+
+    /// The first of the built-in drills that the course has.
+    pub fn first_drill(&self) -> Option<&CourseLesson> {
+        self.lessons.iter().find(|lesson| lesson.is_built_in_drill())
     }
 
     /// A lesson's position on the core path, from 1, and the length of the path; None if it isn't on the path.

@@ -157,6 +157,13 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     terminal.until_text("Text of Alpha");
     leave(&env, &mut terminal);
 
+    // A core lesson that is named on the command line continues on the core path, too.
+    let mut terminal = Terminal::start(&env, &["play", "a", "--course", &dir], (80, 24));
+    finish(&mut terminal, "Alpha");
+    terminal.keys("N");
+    terminal.until_text("Text of Gamma");
+    leave(&env, &mut terminal);
+
     let moved = env.path().join("moved");
     fs::rename(&dir, &moved).unwrap();
     let played = |words: &[&str]| {

@@ -103,6 +103,16 @@ pub async fn play(
     args: HandInArgs,
 ) -> Result<u8> {
     let mut spec = LabSpec::lesson_edition(common, lesson, edition)?;
+    let course = common.open_course()?;
+    let on_core_path = spec
+        .script
+        .as_ref()
+        .is_some_and(|script| course.is_core_lesson(&script.name));
+    let mode = &RunMode {
+        on_core_path,
+        ..mode.clone()
+    };
+
     let Some((out, name)) = args.hand_in.as_deref().zip(args.name) else {
         return Box::pin(open_lab_then_start_screen(common, spec, mode)).await;
     };

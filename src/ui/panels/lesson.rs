@@ -33,6 +33,8 @@ const MAX_TEXT_WIDTH: u16 = 110;
 /// An error takes at most so many lines from the text.
 const ERROR_LINES_MAX: usize = 3;
 
+const END_OF_CORE_PATH: &str = "That was the last lesson of the core path. Next, try the on-call drills.";
+
 /// The panel's parts, shared by drawing and paging.
 struct LessonPage {
     text: Rect,
@@ -438,7 +440,12 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
 
     match (script.fatal_step_index(), script.reread) {
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
-        (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
+        (None, None) if script.is_over() => {
+            if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
+                lines.extend(prose::wrap(END_OF_CORE_PATH, theme.strong, width));
+            }
+            lines.extend(finished_lesson_lines(script, width, view));
+        }
         // The keys of a task don't apply in the shell, and its text needs the line.
         (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
@@ -506,6 +513,8 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
 
     let next = if view.class.is_none() && view.next_lesson == NextLesson::AnotherCause {
         "N another cause  "
+    } else if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
+        "N first drill  "
     } else if view.next_lesson_name(script).is_ok() {
         "N next lesson  "
     } else {

@@ -3,7 +3,9 @@
 
 use replab_model::Lab;
 use replab_model::lessons::script::{Step, StepProgress};
-use replab_ui::input::keys::{Intent, Key};
+use replab_scenario::course::BUILT_IN;
+use replab_ui::input::keys::{Intent, Key, QuitMode};
+use replab_ui::next_lesson::NextLesson;
 use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::View;
 
@@ -197,4 +199,24 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
         let drawn = picture(&lab, &view, SMALL);
         assert_eq!(drawn.contains(r"\q"), is_in_psql, "{drawn}");
     }
+}
+
+#[test]
+fn the_core_path_leads_through_the_drills() {
+    let source = |number: &str| BUILT_IN.find(number).unwrap().source.clone();
+    let after = |number: &str| NextLesson::in_course(&BUILT_IN, &replab_scenario::load(number).unwrap().script, true);
+    assert_eq!(after("03"), NextLesson::Named(source("07")));
+    assert_eq!(after("59"), NextLesson::FirstDrill(source("72")));
+    assert_eq!(after("72"), NextLesson::Named(source("73")));
+
+    let lab = models::lesson_over();
+    let mut view = View {
+        next_lesson: after("59"),
+        ..view()
+    };
+    assert!(picture(&lab, &view, SMALL).contains("N first drill"));
+    assert_eq!(
+        press(&mut view, &lab, Key::Char('N')),
+        [Intent::Quit(QuitMode::Next(source("72")))]
+    );
 }
