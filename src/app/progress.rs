@@ -245,6 +245,7 @@ enum Position {
 #[derive(Debug, Default)]
 pub struct ProgressTracker {
     saved: Position,
+    has_save_failed: bool,
     /// Whether the drill that has ended has a cause that the learner hasn't met.
     pub has_another_cause: bool,
 }
@@ -266,7 +267,13 @@ impl ProgressTracker {
 
         self.saved = position;
         let recorded = progress_dir(course).and_then(|dir| self.save(&dir, script, course));
+        self.has_save_failed = recorded.is_err();
         recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
+    }
+
+    /// Whether the lesson could be resumed if the learner quit now.
+    pub fn is_place_saved(&self) -> bool {
+        matches!(self.saved, Position::Chapter(..)) && !self.has_save_failed
     }
 
     fn save(&mut self, dir: &Path, script: &Script, course: &Course) -> io::Result<Option<String>> {

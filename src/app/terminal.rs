@@ -139,6 +139,7 @@ pub async fn show_lab_until_quit(
         if let Some(warning) = progress.record_position(&live.session.lab.shared, &course) {
             live.screen.view.show_toast(Tone::Warn, warning);
         }
+        live.screen.view.is_place_saved = progress.is_place_saved();
 
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 

@@ -287,6 +287,8 @@ pub struct View {
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
     pub next_lesson: NextLesson,
+    /// Whether the lesson can be resumed at its current chapter after quitting.
+    pub is_place_saved: bool,
     /// The audience, while the lab is shared.
     pub audience: Option<ClassStatus>,
     /// How this pair stands in a teacher's list, if it has joined one.

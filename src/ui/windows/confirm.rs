@@ -22,6 +22,7 @@ use crate::windows::why::WhyWindow;
 /// one standby a heartbeat (200 bytes) or a commit more than the others; the journal says so.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.";
+const PLACE_IS_SAVED: &str = "Your place is saved: next time, you can resume this lesson at this chapter.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task can earn no points, even in a later attempt.";
 
 /// The positions of the answers to a yes-or-no question.
@@ -155,7 +156,10 @@ impl Window for ConfirmWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let (title, text) = self.title_and_text(model);
+        let (title, mut text) = self.title_and_text(model);
+        if self.question == Confirmation::Quit && view.is_place_saved {
+            text = format!("{PLACE_IS_SAVED} {text}");
+        }
         let foot = if self.needs_enter() {
             "y selects   Enter confirms   Esc cancels"
         } else {

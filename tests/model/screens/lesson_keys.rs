@@ -220,3 +220,17 @@ fn the_core_path_leads_through_the_drills() {
         [Intent::Quit(QuitMode::Next(source("72")))]
     );
 }
+
+#[test]
+fn quitting_mentions_the_place_only_if_it_is_saved() {
+    let lab = models::lesson();
+    for is_place_saved in [false, true] {
+        let mut view = View {
+            is_place_saved,
+            ..view()
+        };
+        press(&mut view, &lab, Key::Char('q'));
+        let drawn = picture(&lab, &view, SMALL);
+        assert_eq!(drawn.contains("Your place is saved"), is_place_saved, "{drawn}");
+    }
+}
