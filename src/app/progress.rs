@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use replab_model::Shared;
-use replab_model::lessons::script::{Script, StepKind};
+use replab_model::lessons::script::{SavedResult, Script, StepKind};
 use replab_model::vocabulary::text::{count_with_noun, escape_control_chars};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::course::{Course, CourseLesson};
@@ -65,6 +65,9 @@ pub struct CourseProgress {
     /// The chapter at which a lesson was left, by the lesson's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     left_at: BTreeMap<String, String>,
+    /// The learner's results in each lesson of `left_at`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    results_so_far: BTreeMap<String, Vec<SavedResult>>,
     /// The variants of a drill that were played to the end, by the drill's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     variants_met: BTreeMap<String, BTreeSet<String>>,
@@ -76,6 +79,7 @@ impl Default for CourseProgress {
             replab_progress: FORMAT,
             lessons: BTreeMap::new(),
             left_at: BTreeMap::new(),
+            results_so_far: BTreeMap::new(),
             variants_met: BTreeMap::new(),
         }
     }
@@ -91,6 +95,11 @@ impl CourseProgress {
     pub fn chapter_to_resume(&self, script: &Script) -> Option<usize> {
         let left_at = self.left_at.get(key_of(script))?;
         script.chapters().position(|(_, name)| name == left_at)
+    }
+
+    /// The learner's results at the time when they left this lesson.
+    pub fn results_to_restore(&self, script: &Script) -> Vec<SavedResult> {
+        self.results_so_far.get(key_of(script)).cloned().unwrap_or_default()
     }
 
     /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
@@ -237,7 +246,8 @@ enum Position {
     /// In its first chapter, or in a lesson that can't be resumed.
     #[default]
     Beginning,
-    Chapter(String),
+    /// In the chapter of this name, with these results so far.
+    Chapter(String, Vec<SavedResult>),
     End,
 }
 
@@ -258,7 +268,9 @@ impl ProgressTracker {
             .filter(|script| script.interactive && script.jump.is_none())?;
         let position = match script.chapter_of(script.current_index()) {
             _ if script.is_over() && script.results.len() == script.steps.len() => Position::End,
-            Some((2.., name)) if can_be_resumed(script, course) => Position::Chapter(name.to_owned()),
+            Some((2.., name)) if can_be_resumed(script, course) => {
+                Position::Chapter(name.to_owned(), script.results_to_save())
+            }
             _ => Position::Beginning,
         };
         if position == self.saved {
@@ -284,8 +296,12 @@ impl ProgressTracker {
         let name = key_of(script).to_owned();
         let warning = change_progress(dir, |progress| {
             progress.left_at.remove(&name);
+            progress.results_so_far.remove(&name);
             match (&self.saved, &script.drill) {
-                (Position::Chapter(chapter), _) => _ = progress.left_at.insert(name, chapter.clone()),
+                (Position::Chapter(chapter, results), _) => {
+                    progress.left_at.insert(name.clone(), chapter.clone());
+                    progress.results_so_far.insert(name, results.clone());
+                }
                 (Position::End, Some(drill)) => {
                     let met = progress.variants_met.entry(name).or_default();
                     met.insert(drill.variant().to_owned());
@@ -359,6 +375,31 @@ mod tests {
             (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None)
         );
         assert!(progress.lessons["08-sync-blocks"].summary().starts_with("done 20"));
+    }
+
+    #[test]
+    fn results_are_added_to_an_older_file_and_removed_at_the_end() {
+        let dir = tempfile::tempdir().unwrap();
+        let older = r#"{"replab_progress": 1, "lessons": {}, "left_at": {"01-first-steps": "Idle"}}"#;
+        fs::write(dir.path().join(FILE), older).unwrap();
+        let mut script = script("01-first-steps");
+        script.learner.steps.entry(0).or_default().first_answer = Some(1);
+        let results = script.results_to_save();
+
+        let in_chapter = Position::Chapter("Idle".to_owned(), results.clone());
+        for (saved, expected) in [(in_chapter, results), (Position::End, Vec::new())] {
+            let mut tracker = ProgressTracker {
+                saved,
+                ..ProgressTracker::default()
+            };
+            let warning = tracker
+                .save(dir.path(), &script, &replab_scenario::course::BUILT_IN)
+                .unwrap();
+            assert_eq!(warning, None);
+
+            let (progress, _) = load_progress_and_warning(dir.path()).unwrap();
+            assert_eq!(progress.results_to_restore(&script), expected);
+        }
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::{Msg, Playback};
+use replab_model::lessons::script::SavedResult;
 use replab_model::{Lab, LabStage, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
@@ -110,6 +111,7 @@ pub async fn show_lab_until_quit(
         screen,
         session,
         past: None,
+        earlier_results: Vec::new(),
     };
     let idle_mode = live.session.context.idle_mode.clone();
     let mut idle_timer = IdleTimer::new();
@@ -124,7 +126,9 @@ pub async fn show_lab_until_quit(
     // A class follows its own plan.
     let mut chapter_to_resume = match live.session.lab.shared.lesson() {
         Some(script) if mode.class.is_none() && can_be_resumed(script, &course) => {
-            saved_progress_and_warning(&course).0.chapter_to_resume(script)
+            let (saved, _) = saved_progress_and_warning(&course);
+            live.earlier_results = saved.results_to_restore(script);
+            saved.chapter_to_resume(script)
         }
         _ => None,
     };
@@ -190,6 +194,8 @@ struct LiveScreen<'a> {
     session: &'a mut LabSession,
     /// The position in the lab's recording, while the screen shows the past.
     past: Option<Playhead>,
+    /// The results that the learner gets back if they resume the lesson.
+    earlier_results: Vec<SavedResult>,
 }
 
 impl LiveScreen<'_> {
@@ -218,6 +224,11 @@ impl LiveScreen<'_> {
         let lab = self.past.as_ref().map_or(&self.session.lab, Playhead::lab);
         match self.screen.handle_key(lab, input)? {
             Some(Intent::Command(command)) => _ = self.session.submit(command, CommandOrigin::User),
+            Some(Intent::Play(key @ Playback::Resume(_))) => {
+                let results = std::mem::take(&mut self.earlier_results);
+                self.session.handle_message(Msg::EarlierResults(results));
+                self.session.handle_message(Msg::Play(key));
+            }
             Some(Intent::Play(key)) => self.session.handle_message(Msg::Play(key)),
             Some(Intent::Past) => self.apply_playback_control(None),
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),

@@ -34,6 +34,12 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Command(command, origin) => on_command(lab, command, origin).1,
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
+        Msg::EarlierResults(results) => {
+            if let Some(script) = lab.shared.lesson_mut() {
+                script.restore_results(results);
+            }
+            Vec::new()
+        }
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::ShellOpened => playing::on_shell_opened(lab),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
@@ -260,6 +266,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::Watched(..)
         | Msg::Command(..)
         | Msg::Play(_)
+        | Msg::EarlierResults(_)
         | Msg::Queried(..)
         | Msg::ShellOpened
         | Msg::Of(..) => Vec::new(),

@@ -27,7 +27,7 @@ use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::readers::{ReadPulse, ReadTargets};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
-use crate::lessons::script::{GoalQuery, QueryRun, Script};
+use crate::lessons::script::{GoalQuery, QueryRun, SavedResult, Script};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
 use crate::{ExactStep, Lsn, NodeName, OpId};
@@ -374,6 +374,8 @@ pub enum Msg {
     Command(Command, CommandOrigin),
     /// A key or command for the lesson.
     Play(Playback),
+    /// The learner is about to resume a lesson, in which they had these results.
+    EarlierResults(Vec<SavedResult>),
     /// An observation of a node, the engine, the relays or the disk.
     Observed(Observation),
     /// These writes are about to be sent.

@@ -30,7 +30,7 @@ pub use drill::Drill;
 pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
-pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
+pub use learner::{HandIn, LearnerCommand, LearnerRecord, SavedResult, Solver, StepRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion};

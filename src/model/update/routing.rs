@@ -27,6 +27,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Watched(..)
         | Msg::Command(..)
         | Msg::Play(_)
+        | Msg::EarlierResults(_)
         | Msg::Queried(..)
         | Msg::ShellOpened
         | Msg::Graded(..)
