@@ -101,7 +101,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' END AS server
        current_database() AS database
 \g (footer=off)
 
-\echo '== 1. Do commits return?'
+\echo '== 1. Are commits finishing?'
 SELECT wait_event_type, wait_event, count(*) AS sessions,
        date_trunc('second', max(statement_timestamp() - query_start)) AS longest
 FROM pg_stat_activity
@@ -153,7 +153,7 @@ ORDER BY name
   \g (footer=off)
 \endif
 
-\echo '== 2. Does each standby replay what its upstream writes?'
+\echo '== 2. Is every standby keeping up?'
 \if :checks_has_senders
   SELECT application_name AS name, state, sync_state,
          pg_size_pretty(greatest(:checks_end_of_wal, flush_lsn) - flush_lsn) AS not_flushed,
@@ -251,7 +251,7 @@ FROM pg_roles WHERE rolcanlogin AND (rolreplication OR rolsuper)
   \endif
 \endif
 
-\echo '== 3. Do the rows of each subscription arrive?'
+\echo '== 3. Is every subscription getting its rows?'
 \if :checks_has_subscriptions
   -- to_jsonb() reads the columns that only some versions have.
   SELECT s.subname, s.subenabled AS enabled, d.datname AS database,
@@ -522,7 +522,7 @@ ORDER BY name
   \g (tuples_only=on)
 \endif
 
-\echo '== 7. Does a start, a stop or a copy make progress?'
+\echo '== 7. Is a startup, shutdown or copy stuck?'
 \if :checks_has_pending_restart
   \echo 'These settings were changed, but take effect only after a restart:'
   SELECT name AS pending_restart, current_setting(name) AS still_in_effect

@@ -308,7 +308,7 @@ fn docs_list_every_symptom() {
         });
         format!("| {question} | {problems} | {warnings} |\n")
     });
-    assert_table("docs/why.md", "| Do commits return?", &questions.concat());
+    assert_table("docs/why.md", "| Are commits finishing?", &questions.concat());
 
     for (level, heading) in [(Level::Problem, "| problem |"), (Level::Warning, "| warning |")] {
         let mut table = format!("{heading} when | counts after |\n|---|---|---|\n");

@@ -23,13 +23,13 @@ worded! {
     /// The questions that the lab asks of a cluster, in the order of the checklist.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Question {
-        Commits = "Do commits return?",
-        Replay = "Does each standby replay its upstream's WAL?",
-        Rows = "Do the rows of each subscription arrive?",
+        Commits = "Are commits finishing?",
+        Replay = "Is every standby keeping up?",
+        Rows = "Is every subscription getting its rows?",
         PileUp = "Is something piling up?",
         Restore = "Could we restore, up to now?",
         Failover = "Could we fail over now?",
-        Progress = "Does a start, a stop or a copy make progress?",
+        Progress = "Is a startup, shutdown or copy stuck?",
     }
 }
 

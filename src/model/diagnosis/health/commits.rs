@@ -1,4 +1,4 @@
-//! Do commits return?
+//! Are commits finishing?
 
 use crate::cluster::command::ShellLine;
 use crate::cluster::network::links::LinkEnd;
