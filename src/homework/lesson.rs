@@ -82,17 +82,20 @@ impl TeacherLesson {
 
     /// The lesson's edition for the student's version of PostgreSQL, and for the variant that they drew.
     fn script_for(&self, played: &ReplayedHandIn) -> &Script {
-        let drawn = played.script.drill.as_ref().map(Drill::variant);
-        let is_drawn = |scenario: &&Scenario| scenario.script.drill.as_ref().map(Drill::variant) == drawn;
-        let scenario = self.variants.iter().find(is_drawn).unwrap_or(&self.scenario);
-
-        let editions = &scenario.by_version;
-        let Some(major) = played.major else {
-            return &scenario.script;
+        // The teacher may have renamed the variant since, so its fault counts for more than its name.
+        let likeness = |ours: &&Script| {
+            let theirs = &played.script;
+            Reverse([
+                !pair_goals(ours, theirs).is_empty(),
+                ours.drill.as_ref().map(Drill::variant) == theirs.drill.as_ref().map(Drill::variant),
+                cause_of(ours) == cause_of(theirs),
+            ])
         };
 
-        let edition = editions.range(..=major).next_back().or(editions.first_key_value());
-        edition.map_or(&scenario.script, |(_, script)| script)
+        let variants = self.variants.iter().map(|variant| edition_for(variant, played.major));
+        variants
+            .min_by_key(likeness)
+            .unwrap_or_else(|| edition_for(&self.scenario, played.major))
     }
 
     /// Whether the hand-in was played with this lesson's cluster and writer.
@@ -168,6 +171,22 @@ impl TeacherLesson {
             .map(|what| format!("it differs from {} in {what}; {effect}", self.name));
         (report, change)
     }
+}
+
+fn edition_for(scenario: &Scenario, major: Option<u32>) -> &Script {
+    let Some(major) = major else {
+        return &scenario.script;
+    };
+
+    let editions = &scenario.by_version;
+    let edition = editions.range(..=major).next_back().or(editions.first_key_value());
+    edition.map_or(&scenario.script, |(_, script)| script)
+}
+
+/// The right answer to the question that follows a drill's goal.
+fn cause_of(drill: &Script) -> Option<&str> {
+    let question = drill.question_at_step(drill.goal_step_of_task(0) + 1)?;
+    Some(question.correct_choice())
 }
 
 /// An edition for each variant of a drill; none for another lesson.
