@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use replab_model::cluster::messages::{LabConfig, Rules, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::Script;
+use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, Scenario};
 
 use crate::app::cmd::{chaos, exam, testdb};
@@ -146,6 +147,7 @@ impl LabSpec {
         let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned();
         if let Some(script) = &mut script {
             script.interactive = interactive;
+            shuffle_causes(script);
         }
 
         LabConfig {
@@ -160,6 +162,16 @@ impl LabSpec {
             rules: Rules::default(),
         }
     }
+}
+
+/// Shuffles a drill's choices, so that the seed doesn't give the answer away. A class with one seed gets one order.
+fn shuffle_causes(script: &mut Script) {
+    let Some(drill) = &script.drill else { return };
+    let order_seed = fnv(FNV_BASIS, format!("{} {}", drill.seed, script.title).as_bytes());
+
+    let mut order: Vec<usize> = (0..drill.variants.len()).collect();
+    fastrand::Rng::with_seed(order_seed).shuffle(&mut order);
+    script.show_causes_in_order(&order);
 }
 
 /// A random seed for a drill, which draws a variant that the learner hasn't met if there is one.

@@ -210,12 +210,25 @@ impl LabSession {
         let is_tick = msg == Msg::Tick;
         self.record_and_apply_message(at, msg);
         if is_tick {
+            self.report_shell_activity(at);
             if !self.states.is_closed() {
                 self.states.send_replace(Arc::new(self.lab.clone()));
             }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
             self.classroom
                 .publish_lab_updates(&self.lab, marks, &self.context.secrets());
+        }
+    }
+
+    /// A task's test waits for the learner's commands, and is repeated after them.
+    fn report_shell_activity(&mut self, at: Stamp) {
+        let has_changed = self.context.shell_activity.take_change();
+        let busy_node = self.context.shell_activity.busy_node();
+        if let Some(script) = self.lab.shared.lesson()
+            && !script.experiments().is_empty()
+            && (has_changed || busy_node != script.goal.test.busy_shell)
+        {
+            self.record_and_apply_message(at, Msg::ShellActivity(busy_node));
         }
     }
 
@@ -353,6 +366,12 @@ impl LabSession {
             Effect::CheckConfigFiles(run, node) => {
                 let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::check_config_files(context, run, node));
+            }
+            Effect::SaveBaseline(run, primary) => {
+                tokio::spawn(replab_drive::save_baseline(Arc::clone(&self.context), run, primary));
+            }
+            Effect::Experiment(run, request) => {
+                tokio::spawn(replab_drive::run_experiment(Arc::clone(&self.context), run, request));
             }
             Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
             Effect::Verify => {

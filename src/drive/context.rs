@@ -24,16 +24,17 @@ use replab_runtime::{AnyRuntime, NodePath, RuntimeError};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::Result;
 use crate::archive::store::StoreWatch;
 use crate::lab::consoles::Consoles;
 use crate::link::Network;
 use crate::patroni::Patroni;
+use crate::repair_test::SharedBaseline;
 use crate::stream_errors::StreamErrors;
 use crate::subscriptions::Subscriptions;
 use crate::trace::TraceGeneration;
 use crate::watch::Readers;
 use crate::workload::Clients;
+use crate::{Result, ShellActivity};
 
 #[derive(Clone, Debug)]
 pub(super) struct NodeHandle {
@@ -57,6 +58,8 @@ pub struct Context {
     /// Cancelled when the lab ends: all its tasks end then.
     pub shutdown: CancellationToken,
     pub idle_mode: IdleMode,
+    pub shell_activity: ShellActivity,
+    pub(super) baseline: SharedBaseline,
     pub(super) cluster: Cluster,
     pub(super) network: Network,
     pub(super) clients: Clients,
@@ -98,6 +101,8 @@ impl Context {
             out,
             shutdown: CancellationToken::new(),
             idle_mode: IdleMode::default(),
+            shell_activity: ShellActivity::default(),
+            baseline: SharedBaseline::default(),
             cluster: Cluster::default(),
             network: Network::default(),
             clients: Clients::default(),

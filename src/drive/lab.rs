@@ -211,6 +211,9 @@ pub async fn wait_for_standbys_to_replay(lab: &Context, primary: &NodeName) -> R
 
 pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
+    // This waits for a running experiment, which would otherwise go on with the new nodes.
+    lab.baseline.lock().await.clear();
+
     lab.stop_writers().await;
     consoles::close_all_sessions(lab);
     lab.remove_patroni().await?;

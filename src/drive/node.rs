@@ -112,11 +112,15 @@ pub async fn take_final_sample(lab: &Context, node: &NodeName) {
 
 pub async fn stop(op: &Operation, node: &NodeName) -> Result<()> {
     op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
-    op.lab.show_node_activity(node, "stopping").await;
-    let done = op.lab.runtime.stop(node, STOP_TIMEOUT).await;
-    op.lab.show_node_activity(node, "").await;
+    stop_server(&op.lab, node).await
+}
+
+pub async fn stop_server(lab: &Context, node: &NodeName) -> Result<()> {
+    lab.show_node_activity(node, "stopping").await;
+    let done = lab.runtime.stop(node, STOP_TIMEOUT).await;
+    lab.show_node_activity(node, "").await;
     done?;
-    link::on_node_stopped(&op.lab, node);
+    link::on_node_stopped(lab, node);
     Ok(())
 }
 
@@ -128,7 +132,7 @@ pub async fn start(op: &Operation, node: &NodeName) -> Result<()> {
     done
 }
 
-async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
+pub async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
     lab.runtime.start(node).await?;
     let control = lab.refresh_control(node).await?;
 

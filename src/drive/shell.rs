@@ -1,5 +1,7 @@
 //! Shells on nodes: their links to the other nodes, their passwords, their banner, and the command `shell`.
 
+pub mod activity;
+
 use std::time::Duration;
 
 use replab_model::cluster::command::ShellCommand;

@@ -131,7 +131,7 @@ impl Replay {
     fn finish(self, header: &Header, damage: Option<String>) -> Result<ReplayedHandIn, String> {
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
-        let Some((mut hand_in, script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
+        let Some((mut hand_in, mut script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
             return Err(format!(
                 "damaged before the student's name: {}",
                 damage.as_deref().unwrap_or("it is empty")
@@ -139,6 +139,7 @@ impl Replay {
         };
 
         hand_in.name = normalize_name(&hand_in.name);
+        script.restore_order_of_causes();
 
         let major_digits = shared.postgres.split(|c: char| !c.is_ascii_digit()).next();
         let major = major_digits.and_then(|digits| digits.parse().ok());

@@ -42,6 +42,8 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         }
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::ShellOpened => playing::on_shell_opened(lab),
+        Msg::ShellActivity(busy_shell) => playing::on_shell_activity(lab, busy_shell),
+        Msg::Tested(run, result) => playing::on_test_result(lab, run, result),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
         Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
         Msg::Done(
@@ -193,6 +195,9 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
     let now = lab.shared.now;
     if is_from_learner && let Some(script) = lab.shared.lesson_mut() {
         script.record_command(now, &command, answer.is_err());
+        if answer.is_ok() && !command.is_why() && !script.experiments().is_empty() {
+            script.goal.test.last_command_at = Some(now);
+        }
     }
     if let CommandOrigin::External(number) = origin {
         effects.push(Effect::Answer(number, answer.clone()));
@@ -269,6 +274,8 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::EarlierResults(_)
         | Msg::Queried(..)
         | Msg::ShellOpened
+        | Msg::ShellActivity(_)
+        | Msg::Tested(..)
         | Msg::Of(..) => Vec::new(),
     }
 }

@@ -146,6 +146,25 @@ impl Control {
         })
     }
 
+    /// Opens a session with the defaults of this role and database, except that it finds only PostgreSQL's own functions.
+    pub async fn open_console_as(
+        &self,
+        (user, password): (&str, &Secret),
+        database: &str,
+    ) -> Result<Console, ControlError> {
+        let login = Login {
+            address: self.address(),
+            user,
+            password,
+            database,
+            application: "replab test",
+            settings: &[("search_path", "pg_catalog, pg_temp")],
+        };
+        Ok(Console {
+            wire: Wire::connect(&login).await?,
+        })
+    }
+
     /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
     async fn log_in(&self, rights: Privileges<'_>, timeout: &str) -> Result<Wire, WireError> {
         let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];

@@ -24,6 +24,7 @@ pub mod script;
 pub mod secret;
 pub mod sql;
 pub mod traced_commit;
+pub mod trial_restore;
 pub mod versions;
 pub mod wal_stream;
 pub mod watch;

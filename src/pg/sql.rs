@@ -17,11 +17,13 @@ pub mod fingerprints;
 pub mod hold;
 pub mod inspection;
 pub mod learner;
+pub mod repair_test;
 pub mod restore;
 pub mod rows;
 pub(crate) mod sample;
 pub mod shared_rows;
 pub mod tables;
+pub mod test_rows;
 pub mod waits;
 
 /// The lab's own superuser: samples, settings, failover.

@@ -1,7 +1,7 @@
 //! Drills: lessons with `[[variant]]` tables. Each variant gives the lesson's one task another cause, and a play draws
 //! one of them by its seed.
 
-use replab_model::lessons::script::{HighlightTarget, QuizQuestion, ScreenPart, Step, StepKind};
+use replab_model::lessons::script::{HighlightTarget, QuizQuestion, ScreenPart, ShortestRepair, Step, StepKind};
 
 use crate::markdown::{self, remove_common_indentation};
 use crate::steps::default_step_name;
@@ -27,6 +27,8 @@ pub(super) struct TaskAdditions {
     pub question: Step,
     /// The text that follows the question's answer.
     pub evidence: Step,
+    /// The comparison with the shortest safe repair, if the variant describes that.
+    pub debrief: Option<Step>,
 }
 
 /// Reads the variants of a lesson with these steps; none if it is no drill.
@@ -128,10 +130,22 @@ impl<'t> Variant<'t> {
         TaskAdditions {
             hints: hints.map(|hint| remove_common_indentation(&hint.text)).collect(),
             question: Step::new(default_step_name(&question), question),
+            debrief: self.table.has("repair").then(|| self.debrief()),
             evidence: Step {
                 highlights: vec![HighlightTarget::Part(ScreenPart::Timeline)],
                 ..Step::new(default_step_name(&evidence), evidence)
             },
+        }
+    }
+
+    fn debrief(&self) -> Step {
+        let text = StepKind::Say(format!("# The shortest safe repair\n\n{}", self.markdown_of("repair")));
+        Step {
+            shortest_repair: Some(ShortestRepair {
+                restarts: self.table.number("restarts").unwrap_or(0),
+                rebuilds: self.table.number("rebuilds").unwrap_or(0),
+            }),
+            ..Step::new(default_step_name(&text), text)
         }
     }
 

@@ -267,11 +267,20 @@ impl StepSequence {
         let span = goal.span.clone();
         self.steps.push(goal);
 
-        if let Some(TaskAdditions { question, evidence, .. }) = self.additions.take() {
+        if let Some(TaskAdditions {
+            question,
+            evidence,
+            debrief,
+            ..
+        }) = self.additions.take()
+        {
             self.question = Some(self.steps.len());
             self.steps.push(SpannedStep::implied_by_text(question, &span));
             self.reveal(None);
             self.steps.push(SpannedStep::implied_by_text(evidence, &span));
+            if let Some(debrief) = debrief {
+                self.steps.push(SpannedStep::implied_by_text(debrief, &span));
+            }
         }
     }
 

@@ -207,6 +207,21 @@ static VARIANT: TableSchema = TableSchema {
             FieldKind::Text,
             "the shortest way to find it, in markdown: shown after the answer",
         ),
+        optional_field(
+            "repair",
+            FieldKind::Text,
+            "the shortest safe repair, in markdown: the debrief compares the learner's with it",
+        ),
+        optional_field(
+            "restarts",
+            FieldKind::Integer(0, 99),
+            "how often that repair starts or restarts a server; default: 0",
+        ),
+        optional_field(
+            "rebuilds",
+            FieldKind::Integer(0, 99),
+            "how many servers that repair rebuilds; default: 0",
+        ),
         optional_field("hint", FieldKind::Texts, "hints that follow those of the task"),
         optional_field(
             "step",
@@ -593,6 +608,12 @@ pub static STEP: TableSchema = TableSchema {
             "forbid",
             FieldKind::Texts,
             "conditions: the task fails as soon as one of them holds",
+        ),
+        action_specific_field(
+            &["task"],
+            "test",
+            FieldKind::Texts,
+            "experiments that must pass once the goal holds",
         ),
         action_specific_field(
             &["task"],

@@ -137,6 +137,7 @@ fn read_lesson(
     } else {
         drill = Some(Drill {
             seed: requested.seed,
+            shown_order: Vec::new(),
             variants: variants.iter().map(|variant| variant.name.clone()).collect(),
         });
     }

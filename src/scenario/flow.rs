@@ -218,7 +218,7 @@ impl FlowChecker<'_, '_> {
         self.check_goal_parts(spanned);
     }
 
-    /// Checks the queries of a goal, what it forbids, the target state of a "Your turn", and their feedback.
+    /// Checks a goal's queries and test, what it forbids, the target state of a "Your turn", and their feedback.
     fn check_goal_parts(&mut self, SpannedStep { step, text_spans, .. }: &SpannedStep) {
         let queries = step
             .queries
@@ -226,6 +226,16 @@ impl FlowChecker<'_, '_> {
             .chain(step.feedback.iter().filter_map(Feedback::query));
         for (query, span) in queries.zip(&text_spans.queries) {
             self.check_node_exists(&query.node, span, true);
+        }
+
+        for (experiment, span) in step.experiments.iter().zip(&text_spans.experiments) {
+            for node in experiment.nodes() {
+                self.check_node_exists(node, span, true);
+            }
+            if experiment.is_restart() && self.topology.patroni.is_some() {
+                let why = "under Patroni, a test can't restart servers: remove this experiment";
+                self.reader.error(span.clone(), why);
+            }
         }
 
         let feedback_conditions = step.feedback.iter().flat_map(|entry| &entry.when);

@@ -50,6 +50,8 @@ pub struct TextSpans {
     pub conditions: Vec<Span>,
     /// The position of the node of each query, and then of each query of `feedback`.
     pub queries: Vec<Span>,
+    /// The position of each experiment of `test`.
+    pub experiments: Vec<Span>,
 }
 
 /// A node that a text names.

@@ -1,12 +1,14 @@
 //! Drills without servers: their files, what the screen hides, student's copies, and the variants of the built-in ones.
 
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::lessons::script::{Script, Solver, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 
 use crate::screens::{picture, press, view};
+use crate::support::journal::HasJournal as _;
 use crate::support::lesson_lab::Lab;
 
 const STEPS: &str = r#"
@@ -109,6 +111,7 @@ fn students_copy_keeps_the_variants_without_their_solutions() {
 #[test]
 fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
     let mut lab = Lab::live(STEPS, true);
+    lab.wait(2_000);
     let shows_panels =
         |lab: &Lab| [(80, 24), (160, 45)].map(|size| picture(&lab.model, &view(), size).contains("Cluster"));
     assert!(lab.model.shared.script.as_ref().unwrap().has_open_task());
@@ -157,4 +160,37 @@ fn every_screen_of_every_variant_fits_the_usual_screen() {
             }
         }
     }
+}
+
+#[test]
+fn a_drill_waits_for_its_fault_and_warns_if_that_never_shows() {
+    let steps = STEPS.replace("waiting = 99", "state(s1) = running");
+    let mut lab = Lab::live(&steps, true);
+    lab.wait(30_000);
+    assert_eq!(lab.script().displayed_text_index(), None);
+    lab.frozen("s1");
+    lab.wait(2_000);
+    assert!(lab.script().has_open_task());
+    assert!(!lab.model.first_group().has(EntryKind::Lesson, Tone::Warn));
+
+    let mut headless = Lab::live(&steps, false);
+    headless.wait(61_000);
+    assert!(headless.model.first_group().has(EntryKind::Lesson, Tone::Warn));
+}
+
+#[test]
+fn the_debrief_compares_the_learners_repair_with_the_shortest() {
+    let text = SHIPPED.iter().find(|(name, _)| name.starts_with("72")).unwrap().1;
+    // Only the fourth variant needs a rebuild.
+    let pictures = [3, 4].map(|seed| {
+        let mut script = script_for(text, seed);
+        let goal = script.goal_step_of_task(0);
+        script.learner.steps.entry(goal).or_default().solved_by = Some(Solver::Learner);
+        script.costs.restarts = 2;
+        script.costs.rebuilds = 1;
+        script.costs.failed_tests = 3;
+        script.costs.downtime_us = 4_000_000;
+        picture(&crate::readable::reads(&script, goal + 4), &view(), (80, 24))
+    });
+    insta::assert_snapshot!(pictures.join("\n"));
 }

@@ -1,5 +1,6 @@
 //! `replab grade` on simulated hand-ins: results, flags, folders as course platforms export them, and hostile files.
 
+mod drills;
 mod editions;
 mod students;
 

@@ -5,7 +5,7 @@ use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutpu
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{QueryRun, Script};
+use replab_model::lessons::script::{Experiment, QueryRun, Script};
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{NodeName, Stamp, update};
 
@@ -17,6 +17,7 @@ pub struct Lab {
     pub at: u64,
     pub actions: Vec<(OpId, Action)>,
     pub queries: Vec<QueryRun>,
+    pub experiments: Vec<(QueryRun, Experiment)>,
     pub closed: bool,
     /// All that came in, as a recording has it.
     pub text: Vec<(Stamp, Msg)>,
@@ -35,6 +36,10 @@ impl Lab {
         let script = replab_scenario::parse("test", text)
             .unwrap_or_else(|e| panic!("{e}"))
             .script;
+        Self::of_script(script, by_hand)
+    }
+
+    pub fn of_script(script: Script, by_hand: bool) -> Self {
         let opening = LabConfig {
             lab: "lab".into(),
             runtime: "fake".into(),
@@ -55,6 +60,7 @@ impl Lab {
             at: 0,
             actions: Vec::new(),
             queries: Vec::new(),
+            experiments: Vec::new(),
             closed: false,
             text: Vec::new(),
         };
@@ -97,6 +103,8 @@ impl Lab {
             match effect {
                 Effect::Run(id, action) => self.actions.push((id, action)),
                 Effect::Query(run, _) | Effect::CheckConfigFiles(run, _) => self.queries.push(run),
+                Effect::SaveBaseline(run, _) => self.msg(Msg::Tested(run, Ok(()))),
+                Effect::Experiment(run, request) => self.experiments.push((run, request.experiment)),
                 Effect::CloseSql => self.closed = true,
                 _ => {}
             }

@@ -71,6 +71,7 @@ pub fn open_requested_shell(
         let spec = ShellSpec { argv, env, terminal };
         match replab_drive::open_shell(&context, &node, spec).await {
             Ok(shell) => {
+                let shell = context.shell_activity.follow(node, shell, terminal.is_some());
                 let _ = opened.send(shell).await;
                 request.answer(Reply {
                     journal: banner,

@@ -27,7 +27,7 @@ use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::readers::{ReadPulse, ReadTargets};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
-use crate::lessons::script::{GoalQuery, QueryRun, SavedResult, Script};
+use crate::lessons::script::{ExperimentRequest, GoalQuery, QueryRun, SavedResult, Script, TestFailure};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
 use crate::{ExactStep, Lsn, NodeName, OpId};
@@ -57,13 +57,15 @@ pub struct LabConfig {
 
 /// The rules by which a lab accepts commands and ends steps. A recording is replayed by the rules that it was made
 /// with, because its later messages depend on those decisions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rules {
     /// An unknown value restarts a step's `during`, and `switchover` is refused while the archiver is stalled. Half a
     /// record counts as a stall, and the upstream's `wal_receiver_status_interval` decides when a standby is silent.
     V1,
-    #[default]
+    /// A drill doesn't wait for its fault to show.
     V2,
+    #[default]
+    V3,
 }
 
 impl Rules {
@@ -406,6 +408,10 @@ pub enum Msg {
     Shop(ShopActivity),
     /// The user has opened a shell on a node. What is done there shows only in the samples.
     ShellOpened,
+    /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.
+    ShellActivity(Option<NodeName>),
+    /// The result of an experiment, or of saving its baseline.
+    Tested(QueryRun, Result<(), TestFailure>),
     /// An operation ended.
     Done(OpId, OpOutcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.
@@ -476,6 +482,10 @@ pub enum Effect {
     Query(QueryRun, GoalQuery),
     /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.
     CheckConfigFiles(QueryRun, NodeName),
+    /// Save this primary's rows for the task's test; `Msg::Tested` answers it.
+    SaveBaseline(QueryRun, Option<NodeName>),
+    /// Run an experiment of the task's test; `Msg::Tested` answers it.
+    Experiment(QueryRun, Box<ExperimentRequest>),
     /// Submit `verify` as the lab's own command. It returns as a message, so a replay never starts one that its
     /// recording lacks.
     Verify,

@@ -9,13 +9,16 @@ mod goal_queries;
 mod mistakes;
 mod query;
 mod reader;
+mod repair_test;
 mod target_state;
 mod task;
+mod task_start;
 mod texts;
 mod your_turn;
 
 pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
+pub use repair_test::{on_shell_activity, on_test_result};
 pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
@@ -121,7 +124,7 @@ impl<'a> LessonRunner<'a> {
             _ if self.is_left_to_the_learner() => self.finish_step(true, LEFT_TO_LEARNER.to_owned()),
             // A failed check is polled on, because the learner may repair the cluster. An action isn't repeated.
             StepKind::Do(_) | StepKind::Together(_) | StepKind::Sql(_) if self.has_step_failed() => false,
-            StepKind::Task(_) => self.finish_step(true, String::new()),
+            StepKind::Task(_) => self.poll_task_step(),
             StepKind::Goal {
                 conditions,
                 within_ms,

@@ -11,7 +11,9 @@ use crate::lessons::condition::Condition;
 use crate::vocabulary::text::toml_file_stem;
 use crate::{NodeName, OpId, Stamp};
 
+pub(crate) mod debrief;
 mod drill;
+mod experiment;
 mod feedback;
 mod goal;
 mod highlight;
@@ -20,13 +22,16 @@ mod mistake;
 mod pace;
 mod query;
 mod question;
+mod repair_test;
 mod side_effect;
 mod statements;
 mod step;
 mod task;
 mod typed;
 
+pub use debrief::{RepairCosts, ShortestRepair};
 pub use drill::Drill;
+pub use experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
 pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
@@ -34,6 +39,7 @@ pub use learner::{HandIn, LearnerCommand, LearnerRecord, SavedResult, Solver, St
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion};
+pub use repair_test::RepairTest;
 pub use side_effect::SideEffect;
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
@@ -168,6 +174,12 @@ pub struct Script {
     /// The variant that was drawn, if the lesson is a drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
+    /// What the learner's repair has cost, for a drill's debrief.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub costs: RepairCosts,
+    /// The nodes that were healthy when the last task with a test began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub healthy_before_task: Vec<NodeName>,
     /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or
     /// goal.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -372,7 +384,20 @@ impl Script {
 
     /// The step whose text is on the screen: the current one, the last one before it, or the one read again.
     pub fn displayed_text_index(&self) -> Option<usize> {
+        if self.is_preparing_task() {
+            return self
+                .reread
+                .or_else(|| self.steps[..self.at].iter().rposition(Step::is_text));
+        }
         self.reread.or_else(|| self.latest_text_index())
+    }
+
+    /// Whether the current step is a task that isn't shown yet, because the lab is waiting for its fault or its baseline.
+    fn is_preparing_task(&self) -> bool {
+        let is_task = self
+            .current_step()
+            .is_some_and(|step| matches!(step.kind, StepKind::Task(_)));
+        is_task && matches!(self.progress, StepProgress::Watching { .. })
     }
 
     /// The current step if it is a text, else the last text before it.

@@ -129,6 +129,7 @@ impl Lab {
             script.transcript.clear();
             script.last_error.take_if(|text| is_secret(text));
             script.goal.feedback.take_if(|text| is_secret(text));
+            script.goal.test.failure.take_if(|failure| is_secret(&failure.text));
             for result in &mut script.results {
                 for text in [&mut result.detail, &mut result.wording] {
                     if is_secret(text) {

@@ -30,6 +30,8 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::EarlierResults(_)
         | Msg::Queried(..)
         | Msg::ShellOpened
+        | Msg::ShellActivity(_)
+        | Msg::Tested(..)
         | Msg::Graded(..)
         | Msg::Shop(_)
         | Msg::Phase(None, _)

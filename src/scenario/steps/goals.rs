@@ -1,7 +1,7 @@
 //! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
 
 use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{GoalQuery, Step, StepKind};
+use replab_model::lessons::script::{Experiment, GoalQuery, Step, StepKind};
 
 use crate::spanned::{SpannedStep, TextSpans};
 use crate::steps::StepParser;
@@ -11,6 +11,8 @@ use crate::table::{self, Span, SpannedText, TomlTable};
 const GOAL_WITHIN_MS: u64 = 60_000;
 /// The most queries that a step may have. Each needs a connection of its own.
 pub(super) const QUERIES_MAX: usize = 8;
+/// The screen lists all experiments of a test.
+const EXPERIMENTS_MAX: usize = 8;
 
 impl StepParser<'_, '_> {
     pub(super) fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
@@ -34,12 +36,27 @@ impl StepParser<'_, '_> {
         let mut text_spans = TextSpans::default();
         (step.queries, text_spans.queries) = self.parse_queries("goal");
         (step.forbidden, text_spans.conditions) = self.parse_conditions("forbid");
+        (step.experiments, text_spans.experiments) = self.parse_experiments();
         self.parse_feedback(&mut step, &mut text_spans);
         SpannedStep {
             spans,
             text_spans,
             ..SpannedStep::implied_by_text(step, task_span)
         }
+    }
+
+    /// The experiments of `test`, in the order in which they run, and their positions.
+    fn parse_experiments(&mut self) -> (Vec<Experiment>, Vec<Span>) {
+        let texts = self.expanded_texts("test");
+        if let Some(first_excess) = texts.get(EXPERIMENTS_MAX) {
+            let why = format!("a test has at most {EXPERIMENTS_MAX} experiments");
+            self.reader.error(first_excess.span.clone(), why);
+        }
+
+        let texts = texts.into_iter().take(EXPERIMENTS_MAX);
+        let mut parsed: Vec<(Experiment, Span)> = texts.filter_map(|text| self.reader.parse(text)).collect();
+        parsed.sort_by_key(|(experiment, _)| experiment.clone());
+        parsed.into_iter().unzip()
     }
 
     /// Reads `done` into the step, and checks that the learner can do it.

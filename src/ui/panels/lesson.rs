@@ -19,9 +19,11 @@ use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
 
+mod debrief;
 mod goal;
 mod mistake;
 mod next;
+mod repair_test;
 pub(crate) mod sql_answers;
 pub(crate) mod text;
 mod turn;
@@ -310,7 +312,7 @@ fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let mut items = Vec::new();
+    let mut items = repair_test::items(script, view);
     for (is_met, text) in goal::parts(script, model, view) {
         if is_met {
             items.push(("✔\u{a0}", theme.good, text));

@@ -26,7 +26,11 @@ pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) 
         .view()
         .active_commands()
         .any(|c| downtime::may_stop_node(model.view(), c, name));
-    let should_report = model.shared.stage == LabStage::Live && !is_asked;
+    let is_test = model.shared.is_restarting_for_test();
+    if is_test {
+        model.heartbeat_since = now;
+    }
+    let should_report = model.shared.stage == LabStage::Live && !is_asked && !is_test;
     let has_shells = may_have_shells(model.view());
 
     let Some(node) = model.node_mut(name) else { return };

@@ -3,7 +3,7 @@
 use crate::Shared;
 use crate::cluster::command::action::SqlRights;
 use crate::cluster::command::{Command, CommandOrigin};
-use crate::lessons::script::Script;
+use crate::lessons::script::{Experiment, Script};
 
 impl Shared {
     /// The rights of SQL from this origin.
@@ -24,6 +24,13 @@ impl Shared {
 
     pub(crate) fn lesson_mut(&mut self) -> Option<&mut Script> {
         self.script.as_mut().or(self.suspended_script.as_mut())
+    }
+
+    /// Whether a task's test is restarting servers.
+    pub(crate) fn is_restarting_for_test(&self) -> bool {
+        let Some(lesson) = self.lesson() else { return false };
+        let is_running = lesson.goal.test.running.is_some() && lesson.goal.test.result.is_none();
+        is_running && lesson.next_experiment().is_some_and(Experiment::is_restart)
     }
 
     /// Whether the causes of problems would give the answer of a task away.

@@ -122,7 +122,7 @@ impl LessonRunner<'_> {
         WatchResult::Pending
     }
 
-    fn held_since(&self) -> Option<Stamp> {
+    pub(super) fn held_since(&self) -> Option<Stamp> {
         if let StepProgress::Watching { held, .. } = self.script().progress {
             held
         } else {

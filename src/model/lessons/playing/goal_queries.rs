@@ -64,14 +64,14 @@ impl QueryReading {
 }
 
 impl LessonRunner<'_> {
-    /// Starts the current step's queries that are due, and notes which of its conditions hold.
-    pub(super) fn refresh_goal(&mut self) {
+    /// Starts this step's queries that are due.
+    pub(super) fn poll_queries_of(&mut self, step: usize) {
         let asked = self.now();
         let Some(script) = &mut self.lab.shared.script else {
             return;
         };
 
-        let queries = &script.steps[script.at].queries;
+        let queries = &script.steps[step].queries;
         script.goal.readings.resize_with(queries.len(), QueryReading::default);
         for (index, (query, reading)) in queries.iter().zip(&mut script.goal.readings).enumerate() {
             let run = QueryRun {
@@ -83,7 +83,11 @@ impl LessonRunner<'_> {
                 self.effects.push(effect);
             }
         }
+    }
 
+    /// Starts the current step's queries that are due, and notes which of its conditions hold.
+    pub(super) fn refresh_goal(&mut self) {
+        self.poll_queries_of(self.script().at);
         let met = self
             .current_step()
             .conditions()

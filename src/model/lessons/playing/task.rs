@@ -6,8 +6,9 @@ use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::playing::checks::WatchResult;
-use crate::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
+use crate::lessons::playing::checks::{CheckEvidence, WatchResult};
+use crate::lessons::script::debrief::Observation;
+use crate::lessons::script::{Experiment, FeedbackSource, GoalProgress, MistakeKind, StepProgress};
 use crate::vocabulary::text::count_with_noun;
 
 /// A count of a drill's writes that has no result is repeated after this time.
@@ -48,6 +49,17 @@ impl LessonRunner<'_> {
 
     /// Checks a goal. A learner has unlimited time.
     pub(super) fn poll_goal_step(&mut self, conditions: &[Condition], within_ms: u64, hold_for_ms: u64) -> bool {
+        self.count_repair_costs();
+        if self.script().is_testing_repair() {
+            match self.poll_test(conditions) {
+                None => return false,
+                Some(Err(why)) => return self.on_test_failed(why),
+                Some(Ok(evidence)) if self.broken_prohibition().is_none() => return self.finish_reached_goal(evidence),
+                // The learner has done something forbidden during the test.
+                Some(Ok(_)) => {}
+            }
+        }
+
         self.refresh_goal();
         if let Some(broken) = self.broken_prohibition() {
             let why = format!("{}, and the task forbids that", broken.describe_target());
@@ -69,13 +81,13 @@ impl LessonRunner<'_> {
         self.script_mut().goal.dead_end = self.loss_since_task_began().map(|loss| loss.to_string());
         let is_learners_attempt = self.script().is_interactive() && !self.script().showing_solution;
         let time_limit_ms = if is_learners_attempt { u64::MAX } else { within_ms };
-        let moved = match self.poll_conditions(conditions, time_limit_ms, hold_for_ms) {
+        match self.poll_conditions(conditions, time_limit_ms, hold_for_ms) {
             WatchResult::Pending => {
                 self.script_mut().goal.counted_at = None;
                 if self.script().has_given_up && self.is_goal_seen_unmet() {
                     self.script_mut().goal.was_missed = true;
                 }
-                return false;
+                false
             }
             WatchResult::Held(evidence) => {
                 match self.poll_writes_of_drill() {
@@ -87,11 +99,12 @@ impl LessonRunner<'_> {
                     WriteCount::Complete => {}
                 }
 
-                // After a task was given up, the steps that should have broken this goal may have failed.
-                if !self.script().has_given_up || self.script().goal.was_missed {
-                    self.script_mut().record_goal_reached();
+                // A jump only repeats the lab's own solution, so it needs no test.
+                if self.script().experiments().is_empty() || self.script().is_fast_forwarding() {
+                    return self.finish_reached_goal(evidence);
                 }
-                self.finish_with_summary(true, evidence.detail, evidence.wording)
+                self.start_test_if_due();
+                false
             }
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script().is_interactive() => {
@@ -100,26 +113,75 @@ impl LessonRunner<'_> {
                     "the lab's solution didn't reach the goal from here; `[` restarts the chapter",
                 );
                 self.script_mut().showing_solution = false;
-                return self.keep_step_waiting(StepProgress::Watching {
+                self.keep_step_waiting(StepProgress::Watching {
                     since: self.now(),
                     held: None,
-                });
+                })
             }
-            WatchResult::Missed(evidence) => self.on_check_failed(evidence),
-        };
+            WatchResult::Missed(evidence) => self.finish_missed_goal(evidence),
+        }
+    }
 
-        // What the learner did for the goal is part of the lesson.
+    fn count_repair_costs(&mut self) {
+        if self.script().drill.is_none() {
+            return;
+        }
+
+        let observation = Observation::of(self.lab.first_group());
+        let script = self.script_mut();
+        let is_lab_acting = script.is_testing_repair() || script.showing_solution || !script.is_interactive();
+        if is_lab_acting {
+            script.costs.skip_to(observation);
+        } else {
+            script.costs.count_until(observation);
+        }
+    }
+
+    /// A learner gets the task back. In a headless run, the solution is wrong.
+    fn on_test_failed(&mut self, why: String) -> bool {
+        if !self.script().is_interactive() {
+            return self.finish_missed_goal(CheckEvidence {
+                detail: why.clone(),
+                wording: why,
+            });
+        }
+
+        self.log_to_journal(Tone::Warn, why);
+        self.script_mut().showing_solution = false;
+        self.script_mut().goal.was_missed = true;
+        self.script_mut().goal.counted_at = None;
+        false
+    }
+
+    fn finish_reached_goal(&mut self, evidence: CheckEvidence) -> bool {
+        // After a task was given up, the steps that should have broken this goal may have failed.
+        if !self.script().has_given_up || self.script().goal.was_missed {
+            self.script_mut().record_goal_reached();
+        }
+        self.finish_with_summary(true, evidence.detail, evidence.wording);
+        self.close_task();
+        true
+    }
+
+    fn finish_missed_goal(&mut self, evidence: CheckEvidence) -> bool {
+        let moved = self.on_check_failed(evidence);
+        self.close_task();
+        moved
+    }
+
+    /// What the learner did for the goal is part of the lesson.
+    fn close_task(&mut self) {
         let script = self.script_mut();
         script.showing_solution = false;
         script.interfering_command = None;
         script.deviating_command = None;
         script.learner_acted = false;
-        moved
     }
 
-    /// A drill isn't solved by losing acknowledged writes. Its learner can't run `verify`, so the lab does.
+    /// A drill isn't solved by losing acknowledged writes. Its learner can't run `verify`, so the lab does, unless the
+    /// drill's test counts them.
     fn poll_writes_of_drill(&mut self) -> WriteCount {
-        if self.script().drill.is_none() {
+        if self.script().drill.is_none() || self.script().experiments().contains(&Experiment::NothingLost) {
             return WriteCount::Complete;
         }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::lessons::script::{Script, StepRecord};
+use crate::lessons::script::{Script, Solver, StepKind, StepRecord};
 
 /// The variant that a play of a drill has drawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,6 +10,9 @@ pub struct Drill {
     pub seed: u64,
     /// The names of all variants, in the order of the file; never empty.
     pub variants: Vec<String>,
+    /// For each choice on the screen, the index of its variant. Empty if they are in the order of the file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shown_order: Vec<usize>,
 }
 
 impl Drill {
@@ -27,6 +30,50 @@ impl Drill {
 }
 
 impl Script {
+    /// Shows a drill's causes in this order, which has the index of each variant once.
+    pub fn show_causes_in_order(&mut self, order: &[usize]) {
+        if let Some(drill) = &mut self.drill {
+            drill.shown_order = order.to_vec();
+            self.reorder_causes(order);
+        }
+    }
+
+    /// Puts the causes and the learner's answer back into the order of the file, by which they are graded.
+    pub fn restore_order_of_causes(&mut self) {
+        let Some(drill) = &mut self.drill else { return };
+        let shown = std::mem::take(&mut drill.shown_order);
+        let mut order: Vec<usize> = (0..shown.len()).collect();
+        order.sort_by_key(|position| shown[*position]);
+        self.reorder_causes(&order);
+    }
+
+    /// `order` has the old index of each choice.
+    fn reorder_causes(&mut self, order: &[usize]) {
+        let at = self.goal_step_of_task(0) + 1;
+        let Some(StepKind::Ask(question)) = self.steps.get_mut(at).map(|step| &mut step.kind) else {
+            return;
+        };
+        if order.len() != question.choices.len() {
+            return;
+        }
+
+        let new_index = |old: usize| order.iter().position(|index| *index == old).unwrap_or(old);
+        question.choices = order.iter().map(|old| question.choices[*old].clone()).collect();
+        question.answer = new_index(question.answer);
+        if let Some(answer) = self.answers.get_mut(&at) {
+            *answer = new_index(*answer);
+        }
+        if let Some(record) = self.learner.steps.get_mut(&at) {
+            record.first_answer = record.first_answer.map(new_index);
+        }
+    }
+
+    /// Whether the repair in a drill was the learner's own, so that its debrief has something to compare.
+    pub fn has_learner_solved_drill(&self) -> bool {
+        let record = self.learner.steps.get(&self.goal_step_of_task(0));
+        record.is_some_and(|record| record.solved_by == Some(Solver::Learner))
+    }
+
     /// What the learner needed for a drill's task, while the screen shows the cause.
     pub fn shown_drill_result(&self) -> Option<&StepRecord> {
         self.drill.as_ref()?;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::lessons::condition::Condition;
-use crate::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::lessons::script::{RepairTest, Script, Step, StepKind, StepProgress};
 use crate::{NodeName, Stamp};
 
 /// How many characters of an answer are shown.
@@ -32,7 +32,7 @@ pub struct GoalQuery {
     pub value: String,
 }
 
-/// Identifies one run of a [`GoalQuery`], so that a late answer counts for no other.
+/// Identifies one run of a [`GoalQuery`] or of an experiment, so that a late answer counts for no other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryRun {
     pub step: usize,
@@ -57,7 +57,8 @@ pub struct QueryReading {
 pub struct GoalProgress {
     /// One for each query of the step, once it is polled.
     pub readings: Vec<QueryReading>,
-    /// Whether the target state of a "Your turn" was seen not to hold: only then can the learner reach it.
+    /// Whether the target state of a "Your turn", or a drill's goal, was seen not to hold: only then can the learner
+    /// reach it.
     pub was_missed: bool,
     /// Whether it has held since the step began, so that nothing is left to do.
     pub is_already_reached: bool,
@@ -83,6 +84,8 @@ pub struct GoalProgress {
     /// Whether that is the sentence of an entry without a condition or a query, which says only that work is left.
     #[serde(default)]
     pub is_feedback_general: bool,
+    #[serde(default)]
+    pub test: RepairTest,
 }
 
 impl GoalQuery {

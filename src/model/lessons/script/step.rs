@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::Command;
 use crate::lessons::condition::{Condition, Metric};
-use crate::lessons::script::{ExpectedResult, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
+use crate::lessons::script::{
+    ExpectedResult, Experiment, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion, ShortestRepair,
+};
 
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
@@ -125,6 +127,12 @@ pub struct Step {
     /// For a goal: the task fails as soon as one of these holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forbidden: Vec<Condition>,
+    /// For a goal: the experiments that must pass once it holds, in the order in which they run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub experiments: Vec<Experiment>,
+    /// For a drill's debrief: what the learner's repair is compared with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortest_repair: Option<ShortestRepair>,
     /// For a goal: whether the learner may change the cluster only in the shell and with SQL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shell_only: bool,

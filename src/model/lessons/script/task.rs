@@ -63,13 +63,15 @@ impl Script {
     /// Whether the next hint is the lab's solution: all others were taken.
     pub fn can_show_solution(&self) -> bool {
         !self.showing_solution
+            && !self.is_testing_repair()
             && self.first_solution_step().is_some()
             && self.current_step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
     /// Whether the learner can give up the open task: it has no further hint, and no solution to show.
     pub fn can_give_up(&self) -> bool {
-        self.is_interactive() && self.has_open_task() && !self.has_hints_left() && self.first_solution_step().is_none()
+        let has_help = self.has_hints_left() || self.first_solution_step().is_some();
+        self.is_interactive() && self.has_open_task() && !has_help && !self.is_testing_repair()
     }
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.

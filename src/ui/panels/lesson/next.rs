@@ -148,6 +148,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
             format!("pauses  {} of {}", age(since), metrics::format_duration_setting(*ms))
         }
+        _ if script.is_testing_repair() => "the test may freeze or restart servers for a moment".to_owned(),
         (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
             return open_goal_line(script, width, theme);
         }

@@ -4,6 +4,8 @@ use replab_model::Model;
 use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
 use replab_model::vocabulary::sentences::{Sentences, Spoiler};
 
+use crate::panels::lesson::debrief;
+
 /// A text of the lab, without what would give away a lesson's answer. While the lesson asks a question, it
 /// doesn't say what will happen next. While the cause of an incident is to be found, and no hint was taken, it doesn't
 /// name that cause.
@@ -44,6 +46,11 @@ pub(super) fn current_narration(script: &Script) -> String {
     };
 
     let mut text = step_markdown(script, &step.kind);
+    if let Some(shortest) = step.shortest_repair
+        && script.has_learner_solved_drill()
+    {
+        text += &format!("\n\n{}", debrief::comparison(&script.costs, shortest));
+    }
     if script.reread.is_none()
         && let Some(current) = script.current_step()
     {

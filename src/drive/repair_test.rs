@@ -1,0 +1,140 @@
+//! Runs the experiments that test a learner's repair. Each has its own file, and undoes its own faults.
+
+mod can_restore;
+mod commits_wait;
+mod future_changes;
+mod nothing_lost;
+mod rows_arrive;
+mod survives_restart;
+mod test_session;
+mod wal_is_recycled;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use replab_model::NodeName;
+use replab_model::cluster::messages::Msg;
+use replab_model::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, TestFailure};
+use replab_pg::control::Control;
+use replab_pg::polling::Polling;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::{Context, Failure, boxed};
+
+/// How long a working cluster may take to react. By default, a standby tries to connect only every five seconds.
+const PATIENCE: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The tables from before the task. It is locked while an experiment runs.
+pub(crate) type SharedBaseline = Mutex<Vec<nothing_lost::SavedTable>>;
+
+/// Why an experiment has not passed.
+#[derive(Debug)]
+enum TestError {
+    Refused(TestFailure),
+    /// The lab couldn't carry it out.
+    Inconclusive(Failure),
+}
+
+impl<E: Into<Failure>> From<E> for TestError {
+    fn from(error: E) -> Self {
+        Self::Inconclusive(error.into())
+    }
+}
+
+type TestResult<T = ()> = Result<T, TestError>;
+
+fn refusal(kind: FailureKind, text: String) -> TestError {
+    TestError::Refused(TestFailure::new(kind, text))
+}
+
+/// A refusal to which the model adds this node's last error.
+fn refusal_with_log(node: &NodeName, kind: FailureKind, text: String) -> TestError {
+    TestError::Refused(TestFailure::new(kind, text).explained_by_log_of(node))
+}
+
+/// Saves the primary's rows for later experiments, and sends `Msg::Tested`. Without a primary nothing is compared.
+pub async fn save_baseline(lab: Arc<Context>, run: QueryRun, primary: Option<NodeName>) {
+    let work = async {
+        let mut baseline = lab.baseline.lock().await;
+        baseline.clear();
+        if let Some(primary) = &primary {
+            *baseline = nothing_lost::save_tables(&lab, primary).await?;
+        }
+        Ok(())
+    };
+    report(&lab, run, work).await;
+}
+
+/// Runs one experiment, and sends `Msg::Tested`.
+pub async fn run_experiment(lab: Arc<Context>, run: QueryRun, request: Box<ExperimentRequest>) {
+    report(&lab, run, boxed(|| execute(&lab, &request))).await;
+}
+
+async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
+    let baseline = lab.baseline.lock().await;
+    let primary = &request.primary;
+    for node in request.experiment.nodes().iter().chain([primary]) {
+        require_running(lab, node).await?;
+    }
+
+    match &request.experiment {
+        Experiment::NothingLost => boxed(|| nothing_lost::run(lab, request, &baseline)).await,
+        Experiment::RowsArrive(nodes) => boxed(|| rows_arrive::run(lab, primary, nodes, &baseline)).await,
+        Experiment::CommitsWait(standbys) => boxed(|| commits_wait::run(lab, primary, standbys)).await,
+        Experiment::WalIsRecycled(limit) => boxed(|| wal_is_recycled::run(lab, primary, *limit)).await,
+        Experiment::CanRestore(backup) => boxed(|| can_restore::run(lab, request, backup)).await,
+        Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(lab, nodes)).await,
+    }
+}
+
+async fn report(lab: &Context, run: QueryRun, work: impl Future<Output = TestResult>) {
+    let Some(result) = lab.shutdown.run_until_cancelled(work).await else {
+        return;
+    };
+
+    let result = result.map_err(|error| match error {
+        TestError::Refused(failure) => failure,
+        TestError::Inconclusive(why) => {
+            let why = lab.without_secrets(&why.to_string());
+            TestFailure::new(
+                FailureKind::Inconclusive,
+                format!("one check couldn't be completed: {why}"),
+            )
+        }
+    });
+    lab.send_to_model(Msg::Tested(run, result)).await;
+}
+
+/// The test never starts or thaws a node that it hasn't stopped or frozen, because that would be a repair.
+async fn require_running(lab: &Context, node: &NodeName) -> TestResult {
+    if !lab.node_names().contains(node) || !lab.runtime.is_up(node).await? {
+        return Err(refusal(FailureKind::NodeBroken, format!("{node} wasn't running")));
+    }
+
+    let polling = Polling::new(PATIENCE, POLL_INTERVAL);
+    while let Err(why) = control_of(lab, node)?.is_in_recovery().await {
+        if why.is_permanent() || !polling.retry().await {
+            return Err(refusal(FailureKind::NodeBroken, format!("{node} didn't answer: {why}")));
+        }
+    }
+    Ok(())
+}
+
+fn control_of(lab: &Context, node: &NodeName) -> TestResult<Control> {
+    Ok(lab.control_connection(node)?.with_long_timeout())
+}
+
+/// Waits until a query gives a row. False after [`PATIENCE`], or as soon as the node logs that it can't stream.
+async fn gets_row(lab: &Context, node: &NodeName, query: &str) -> TestResult<bool> {
+    let control = control_of(lab, node)?;
+    let started = Instant::now();
+    let polling = Polling::new(PATIENCE, POLL_INTERVAL);
+    loop {
+        let answer = control.has_row(query).await;
+        if answer == Ok(true) || lab.lasting_stream_error(node, started).is_some() || !polling.retry().await {
+            return Ok(answer?);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Tests a repair once the task's goal holds. The experiments run one at a time, and their results are messages, so a
+//! replay comes to the same verdict without servers.
+
+use crate::cluster::command::CommandOrigin;
+use crate::cluster::journal::Tone;
+use crate::cluster::messages::Effect;
+use crate::cluster::work::ledger::ids_union;
+use crate::lessons::condition::Condition;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::playing::checks::{CheckEvidence, WatchResult};
+use crate::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, StepProgress, TestFailure};
+use crate::vocabulary::text::{clip_chars, joined};
+use crate::{Lab, Model, Node, NodeName, Stamp};
+
+/// An experiment begins this long after the learner's last command, so that it doesn't come between pasted lines.
+const QUIET_MS: u64 = 1_000;
+/// After the experiments, the goal must hold again within this time.
+const RECOVERY_MS: u64 = 20_000;
+/// A quoted log line is cut after so many characters.
+const QUOTE_CHARS: usize = 120;
+
+/// Stores the result of an experiment or a baseline, unless its step is over.
+pub fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailure>) -> Vec<Effect> {
+    if let Some(script) = lab.shared.lesson_mut()
+        && script.goal.test.running == Some(run)
+    {
+        script.goal.test.result = Some(result);
+    }
+    Vec::new()
+}
+
+/// Notes that a command in one of the learner's shells has begun or ended.
+pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Effect> {
+    let now = lab.shared.now;
+    if let Some(script) = lab.shared.lesson_mut() {
+        script.goal.test.busy_shell = busy_shell;
+        script.goal.test.last_command_at = Some(now);
+    }
+    Vec::new()
+}
+
+impl LessonRunner<'_> {
+    /// Starts the test, unless it has failed and nothing was done since.
+    pub(super) fn start_test_if_due(&mut self) {
+        if !self.script().goal.test.is_due() || self.is_learner_busy() {
+            return;
+        }
+
+        let now = self.now();
+        let test = &mut self.script_mut().goal.test;
+        test.passed = Some(0);
+        test.started_at = Some(now);
+        self.log_to_journal(
+            Tone::Plain,
+            "the goal seems to be met, so the lab is testing the repair",
+        );
+    }
+
+    /// Advances the running test. Returns the evidence once it has passed, or why it has failed.
+    pub(super) fn poll_test(&mut self, goal: &[Condition]) -> Option<Result<CheckEvidence, String>> {
+        let outcome = match self.poll_experiments()? {
+            Ok(()) => self.poll_goal_after_experiments(goal)?,
+            Err(failure) => Err(failure),
+        };
+
+        let outcome = outcome.map_err(|failure| self.record_test_failure(failure));
+        if outcome.is_ok() {
+            let claims = joined(self.script().experiments().iter().map(Experiment::claim), ", ");
+            self.log_to_journal(Tone::Good, format!("the repair has passed its test: {claims}"));
+        }
+        self.script_mut().goal.test.passed = None;
+        Some(outcome)
+    }
+
+    /// None while experiments are left.
+    fn poll_experiments(&mut self) -> Option<Result<(), TestFailure>> {
+        let test = &mut self.script_mut().goal.test;
+        if let Some(run) = test.running {
+            let result = test.result.take()?;
+            test.running = None;
+            self.forget_goal_readings();
+            if let Err(failure) = result {
+                return Some(Err(self.with_logged_error(failure, run.asked)));
+            }
+            self.script_mut().goal.test.passed = Some(run.index + 1);
+        }
+
+        let Some(experiment) = self.script().next_experiment() else {
+            return Some(Ok(()));
+        };
+        if self.is_learner_busy() {
+            return None;
+        }
+
+        let model = self.lab.first_group();
+        let Some(primary) = model.primary.clone() else {
+            return Some(Err(TestFailure::new(FailureKind::NodeBroken, "there is no primary")));
+        };
+        let request = ExperimentRequest {
+            experiment: with_default_nodes(experiment.clone(), model),
+            primary,
+            acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
+            healthy_before: self.script().healthy_before_task.clone(),
+        };
+
+        let run = self.begin_run(self.script().goal.test.passed?);
+        self.effects.push(Effect::Experiment(run, Box::new(request)));
+        None
+    }
+
+    pub(super) fn begin_run(&mut self, index: usize) -> QueryRun {
+        let run = QueryRun {
+            step: self.script().at,
+            index,
+            asked: self.now(),
+        };
+        self.script_mut().goal.test.running = Some(run);
+        run
+    }
+
+    /// From now on, only new samples and answers count for the goal.
+    fn forget_goal_readings(&mut self) {
+        self.script_mut().goal.readings.clear();
+        self.keep_step_waiting(StepProgress::Watching {
+            since: self.now(),
+            held: None,
+        });
+    }
+
+    fn poll_goal_after_experiments(&mut self, goal: &[Condition]) -> Option<Result<CheckEvidence, TestFailure>> {
+        self.refresh_goal();
+        match self.poll_conditions(goal, RECOVERY_MS, 0) {
+            WatchResult::Pending => None,
+            WatchResult::Held(evidence) => Some(Ok(evidence)),
+            WatchResult::Missed(evidence) => {
+                let text = format!("the goal no longer held ({})", evidence.wording);
+                Some(Err(TestFailure::new(FailureKind::GoalLost, text)))
+            }
+        }
+    }
+
+    fn is_learner_busy(&self) -> bool {
+        let test = &self.script().goal.test;
+        let has_just_typed = test
+            .last_command_at
+            .is_some_and(|at| self.now().ms_since(at) < QUIET_MS);
+        let mut ops = self.lab.shared.ops.values();
+        let has_command = ops.any(|op| matches!(op.origin, CommandOrigin::User | CommandOrigin::External(_)));
+        test.busy_shell.is_some() || has_just_typed || has_command
+    }
+
+    /// Adds the last error that the failure's node has logged during the experiment.
+    fn with_logged_error(&self, mut failure: TestFailure, since: Stamp) -> TestFailure {
+        let node = self.nodes().find(|node| Some(&node.name) == failure.node.as_ref());
+        if let Some(node) = node
+            && let Some(error) = last_error_since(node, since)
+        {
+            failure.text += &format!(". {}'s log says: {}", node.name, clip_chars(error, QUOTE_CHARS));
+        }
+        failure
+    }
+
+    /// Returns the sentence for the learner.
+    fn record_test_failure(&mut self, mut failure: TestFailure) -> String {
+        let script = self.script_mut();
+        let opening = if script.has_test_restarted() {
+            "After a restart,"
+        } else {
+            "In the lab's test,"
+        };
+        failure.text = format!("{opening} {}", failure.text);
+
+        // Any command repeats the test, also one that only reads a log.
+        let earlier = script.goal.test.failure.as_ref();
+        let is_repeat = earlier.is_some_and(|earlier| earlier.kind == failure.kind && earlier.node == failure.node);
+        if failure.kind != FailureKind::Inconclusive && !is_repeat && !script.showing_solution {
+            script.costs.failed_tests += 1;
+        }
+        if let FailureKind::DataLost(count) = failure.kind {
+            script.costs.lost_writes = script.costs.lost_writes.max(count);
+        }
+        script.goal.test.failure.insert(failure).text.clone()
+    }
+}
+
+fn with_default_nodes(mut experiment: Experiment, model: Model) -> Experiment {
+    let includes_primaries = experiment.is_restart();
+    if let Experiment::RowsArrive(nodes) | Experiment::CommitsWait(nodes) | Experiment::SurvivesRestart(nodes) =
+        &mut experiment
+        && nodes.is_empty()
+    {
+        let is_included = |node: &&Node| node.is_running() && (includes_primaries || node.is_standby());
+        nodes.extend(model.nodes.iter().filter(is_included).map(|node| node.name.clone()));
+    }
+    experiment
+}
+
+fn last_error_since(node: &Node, since: Stamp) -> Option<&str> {
+    let recent = node.logs.iter().rev().take_while(|logged| logged.at >= since);
+    let error = recent.map(|logged| &logged.line).find(|line| {
+        // Class 57, operator intervention, has the errors of any stop and start.
+        let sqlstate = line.origin.as_ref().and_then(|origin| origin.sqlstate.as_deref());
+        let is_routine = sqlstate.is_some_and(|code| code.starts_with("57"));
+        ["ERROR", "FATAL", "PANIC"].contains(&line.severity.as_str()) && !is_routine
+    })?;
+
+    // A failed connection's message has the address first, and then the reason.
+    let reason = error
+        .text
+        .split_once(" failed: ")
+        .map_or(error.text.as_str(), |(_, reason)| reason);
+    Some(reason.trim_start_matches("FATAL:").trim())
+}

@@ -1,0 +1,61 @@
+//! The state of a task's acceptance test.
+
+use serde::{Deserialize, Serialize};
+
+use crate::lessons::script::{Experiment, QueryRun, Script, TestFailure};
+use crate::{NodeName, Stamp};
+
+/// The test of the open task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairTest {
+    /// How many experiments the running test has passed; None while no test is running.
+    pub passed: Option<usize>,
+    /// The experiment or baseline that is in progress.
+    pub running: Option<QueryRun>,
+    /// Its result, until the lesson has handled it.
+    pub result: Option<Result<(), TestFailure>>,
+    /// Why the last test failed.
+    pub failure: Option<TestFailure>,
+    /// When the last test began.
+    pub started_at: Option<Stamp>,
+    /// When one of the learner's commands last began or ended.
+    pub last_command_at: Option<Stamp>,
+    /// A node whose shell is running one of the learner's commands.
+    pub busy_shell: Option<NodeName>,
+}
+
+impl RepairTest {
+    /// Whether the cluster may have changed since the last test began. Otherwise another one would only repeat it.
+    pub fn is_due(&self) -> bool {
+        self.last_command_at >= self.started_at
+    }
+}
+
+impl Script {
+    /// The experiments of the open task, in their order.
+    pub fn experiments(&self) -> &[Experiment] {
+        self.current_step().map_or(&[], |step| &step.experiments)
+    }
+
+    pub fn is_testing_repair(&self) -> bool {
+        self.goal.test.passed.is_some()
+    }
+
+    /// Whether the running test has restarted the servers.
+    pub(crate) fn has_test_restarted(&self) -> bool {
+        let passed = self.goal.test.passed.unwrap_or(0);
+        self.experiments().iter().take(passed).any(Experiment::is_restart)
+    }
+
+    /// The experiment that is running or comes next. After a restart, the others are repeated.
+    pub(crate) fn next_experiment(&self) -> Option<&Experiment> {
+        let passed = self.goal.test.passed?;
+        let all = self.experiments();
+        if !self.has_test_restarted() {
+            return all.get(passed);
+        }
+
+        let repeated = all.iter().filter(|experiment| !experiment.is_restart());
+        all.iter().chain(repeated).nth(passed)
+    }
+}

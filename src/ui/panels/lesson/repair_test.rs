@@ -1,0 +1,72 @@
+//! The test of a repair: its list while it runs, and afterwards why it has failed.
+
+use ratatui::style::Style;
+use replab_model::lessons::script::{Script, TestFailure};
+
+use crate::view::View;
+
+/// A sign with its style, and a text.
+type Item = (&'static str, Style, String);
+
+/// Whether the test has more to say than the goal's own parts.
+pub(super) fn replaces_goal(script: &Script) -> bool {
+    script.is_testing_repair() || (!script.experiments().is_empty() && script.is_goal_met())
+}
+
+/// Empty unless the open task has a test, and the learner has reached its goal now or earlier.
+pub(super) fn items(script: &Script, view: &View) -> Vec<Item> {
+    let theme = &view.theme;
+    let test = &script.goal.test;
+    let mut items = Vec::new();
+
+    if let Some(passed) = test.passed {
+        items.push(("◆\u{a0}", theme.key, "Testing the repair:".to_owned()));
+        for (index, experiment) in script.experiments().iter().enumerate() {
+            // A restart has passed only when everything else has passed again, and then the task is over.
+            let claim = experiment.claim().to_owned();
+            if index < passed && !experiment.is_restart() {
+                items.push(("✔\u{a0}", theme.good, claim));
+            } else {
+                items.push(("○\u{a0}", theme.warn, claim));
+            }
+        }
+    } else if let Some(failure) = &test.failure {
+        items.push(("✖\u{a0}", theme.bad, describe_failure(failure, view)));
+    }
+
+    if replaces_goal(script)
+        && let Some(text) = describe_wait(script)
+    {
+        items.push(("◆\u{a0}", theme.key, text));
+    }
+    items
+}
+
+fn describe_failure(failure: &TestFailure, view: &View) -> String {
+    if !failure.kind.may_be_permanent() {
+        return failure.text.clone();
+    }
+
+    let keys = if view.focused_shell().is_some() {
+        "F12 and then ["
+    } else {
+        "["
+    };
+    format!(
+        "{}. Without a copy, that can't be undone: press {keys} to start again",
+        failure.text
+    )
+}
+
+fn describe_wait(script: &Script) -> Option<String> {
+    let test = &script.goal.test;
+    match &test.busy_shell {
+        _ if test.running.is_some() => None,
+        Some(node) => Some(format!(
+            "The test is waiting until your command on {node} ends, or you press Ctrl-C"
+        )),
+        None if script.is_testing_repair() => None,
+        None if test.is_due() => Some("The symptom is gone, so the lab is about to test the repair".to_owned()),
+        None => Some("You haven't lost any points. The lab tests again after your next command".to_owned()),
+    }
+}
