@@ -11,6 +11,7 @@ mod common;
 #[path = "../tests/support/mutate.rs"]
 mod damage;
 mod diff;
+mod drill;
 #[path = "../tests/support/engine_proxy.rs"]
 mod engine_proxy;
 mod env;
@@ -44,7 +45,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 18] = [
+const BENCHES: [(&str, Run); 19] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -57,6 +58,7 @@ const BENCHES: [(&str, Run); 18] = [
     ("readers", readers::run),
     ("relay", relay::run),
     ("restore", restore::run),
+    ("drill", drill::run),
     ("scrub", scrub::run),
     ("seats", seats::run),
     ("share", share::run),
