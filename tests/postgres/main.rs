@@ -32,6 +32,7 @@ mod process_runtime;
 mod reads;
 mod recipes;
 mod relay;
+mod repairs;
 mod restore;
 mod rule;
 mod runner;

@@ -654,30 +654,34 @@ impl Harness {
     }
 }
 
+pub fn usual_shape(writer: WriterPlan) -> (Topology, WriterPlan) {
+    (Topology::primary_with_standbys(2), writer)
+}
+
 /// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name(harness: Harness)`, on
 /// a primary with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite
 /// plays the others, and repeats some in containers (`extended/repeats.rs`).
 #[macro_export]
 macro_rules! everywhere {
     ($writer:expr; $($name:ident)*; $($long:ident)*) => {
-        $crate::on_backends! { (cfg(all())) $writer; $($name)* }
-        $crate::on_backends! { (ignore = "long: the extended suite runs it") $writer; $($long)* }
+        $crate::on_backends! { (cfg(all())) $crate::support::harness::usual_shape($writer); $($name)* }
+        $crate::on_backends! { (ignore = "long: the extended suite runs it") $crate::support::harness::usual_shape($writer); $($long)* }
     };
 }
 
-/// Implements `everywhere!`. The attribute applies to the `as_processes` tests.
+/// Like `everywhere!`, with any topology and writer. The attribute applies to the `as_processes` tests.
 #[macro_export]
 macro_rules! on_backends {
-    (($processes:meta) $writer:expr; $($name:ident)*) => {$(
+    (($processes:meta) $shape:expr; $($name:ident)*) => {$(
         mod $name {
             use super::*;
             use $crate::support::harness::Harness;
-            use replab_model::cluster::nodes::topology::Topology;
 
             #[$processes]
             #[lab_test(multi_thread)]
             async fn as_processes() {
-                if let Some(harness) = Harness::of_processes(Topology::primary_with_standbys(2), $writer).await {
+                let (topology, writer) = $shape;
+                if let Some(harness) = Harness::of_processes(topology, writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -685,7 +689,8 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[lab_test(multi_thread)]
             async fn in_docker_17() {
-                if let Some(harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), $writer).await {
+                let (topology, writer) = $shape;
+                if let Some(harness) = Harness::in_docker(17, topology, writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -693,7 +698,8 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[lab_test(multi_thread)]
             async fn in_docker_18() {
-                if let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), $writer).await {
+                let (topology, writer) = $shape;
+                if let Some(harness) = Harness::in_docker(18, topology, writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -701,7 +707,8 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[lab_test(multi_thread)]
             async fn in_docker_19() {
-                if let Some(harness) = Harness::in_docker(19, Topology::primary_with_standbys(2), $writer).await {
+                let (topology, writer) = $shape;
+                if let Some(harness) = Harness::in_docker(19, topology, writer).await {
                     super::$name(harness).await;
                 }
             }

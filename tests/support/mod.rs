@@ -18,5 +18,6 @@ pub mod screen;
 pub mod skip;
 #[macro_use]
 pub mod harness;
+pub mod built_in;
 pub mod engine_proxy;
 pub mod terminal;

@@ -287,8 +287,8 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         return;
     };
 
-    // The fifth cause is right.
-    for (name, choice) in [("Ada", "5"), ("Ben", "1")] {
+    // The fifth variant's cause is right, but the choices are shuffled.
+    for (name, cause, number_in_file) in [("Ada", "with a delay", "5"), ("Ben", "a replication slot", "1")] {
         let out = env.path().join(format!("{name}.replab")).display().to_string();
         let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
         let mut terminal = Terminal::start(&env, &words, SMALL);
@@ -296,10 +296,17 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         terminal.keys("$");
         terminal.until_text("▸Shell on p ");
         terminal.keys("psql -h $S1_HOST -p $S1_PORT -c 'ALTER SYSTEM RESET recovery_min_apply_delay' \\\r");
-        terminal.keys("-c 'SELECT pg_reload_conf()'\r");
+        terminal.keys("-c 'SELECT pg_reload_conf()'; read answer\r");
+        terminal.until_text("your command on p");
+        terminal.keys("\r");
+        terminal.until_text("✔ nothing was lost");
         terminal.until_text("What was the cause?");
         terminal.keys(LEAVE);
         terminal.until_no("F12 leaves");
+        let screen = terminal.text();
+        let line = screen.lines().find(|line| line.contains(cause)).unwrap();
+        let choice = line.split_whitespace().next().unwrap();
+        assert_ne!(choice, number_in_file);
         terminal.keys(choice);
         terminal.until_text("was one hour on s1");
         leave(&env, &mut terminal);

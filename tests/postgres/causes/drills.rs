@@ -1,15 +1,15 @@
 //! Plays each variant of the drills as a learner would. The other tests of `why` take these faults from the drills, too.
 
 use replab_model::cluster::command::ShellLine;
-use replab_model::cluster::messages::{Msg, Playback, WriterPlan};
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::diagnosis::status::NodeStatus;
 use replab_model::lessons::script::{Script, Step as LessonStep, StepKind};
 use replab_model::{Lab, Model};
 use replab_report::learner::LearnerReport;
-use replab_scenario::Edition;
 
 use super::screen;
-use super::steps::{Step, type_in};
+use super::steps::{Step, append, run, type_in};
+use crate::support::built_in::{script, script_of, shape_of, variants_of};
 use crate::support::harness::Harness;
 
 pub(super) const STALE_REPLICA: &str = "72";
@@ -20,32 +20,38 @@ pub(super) const MISSING_ROWS: &str = "75";
 /// For how long an untouched goal must stay unmet. That is longer than any goal has to hold.
 const UNTOUCHED_MS: u64 = 4_000;
 
+/// Errors that a start, a stop or a fault causes besides its deciding one.
+const RELATED_ERRORS: [&str; 6] = [
+    " 57P03 ",
+    "due to administrator command",
+    "contains errors",
+    "archive command failed",
+    "failed too many times",
+    "duplicate key",
+];
+
 /// What the checklist says to do with the log: read its end, and its newest errors.
 const READ_LOG: &str = "tail ~/server.log && grep -A 1 -E 'FATAL|ERROR|WARNING' ~/server.log | tail";
-
-fn variants_of(drill: &str) -> Vec<String> {
-    replab_scenario::load(drill).unwrap().script.drill.unwrap().variants
-}
-
-fn script_of(drill: &str, variant: &str) -> Script {
-    let index = variants_of(drill).iter().position(|name| name == variant);
-    let edition = Edition {
-        seed: index.expect("the drill has this variant") as u64 + 1,
-        ..Edition::default()
-    };
-    replab_scenario::load_for_edition(drill, edition).unwrap().script
-}
 
 fn commands_in(steps: &[LessonStep]) -> Vec<Step> {
     let commands = steps.iter().flat_map(LessonStep::commands);
     commands.map(|command| Step::Do(command.to_string())).collect()
 }
 
-/// The commands with which a drill prepares its cluster, and then breaks it in this way.
+/// The commands that make the usual cluster like a drill's, and then break it in this way.
 pub(super) fn fault_of(drill: &str, variant: &str) -> Vec<Step> {
     let steps = script_of(drill, variant).steps;
     let task = steps.iter().position(|step| step.kind_name() == "task").unwrap();
-    commands_in(&steps[..task])
+    let mut commands = match (drill, variant) {
+        (FILLING_DISK, _) => run(&["archive on", "restart p"]),
+        (_, "prepared-transaction") => ["s1", "s2", "p"]
+            .into_iter()
+            .flat_map(|node| append(node, "max_prepared_transactions = 2", "pg_ctl restart"))
+            .collect(),
+        _ => Vec::new(),
+    };
+    commands.extend(commands_in(&steps[..task]));
+    commands
 }
 
 /// The commands of a drill's first step, which all its variants share.
@@ -53,8 +59,33 @@ pub(super) fn setup_of(drill: &str) -> Vec<Step> {
     commands_in(&replab_scenario::load(drill).unwrap().script.steps[..1])
 }
 
-fn script(model: Model<'_>) -> &Script {
-    model.shared.script.as_ref().unwrap()
+/// The only suspicious evidence is the fault's own: no configuration file is pending, and each error in a log is about
+/// the deciding fact.
+async fn assert_no_false_lead(harness: &mut Harness, fact: &str) {
+    let is_read = |model: Model| {
+        let readings = &script(model).goal.config_readings;
+        !readings.is_empty()
+            && readings
+                .values()
+                .all(|reading| matches!(reading.answer, Some((_, Ok(_)))))
+    };
+    harness.until_true("the configuration files", is_read).await;
+    for (node, reading) in &script(harness.model()).goal.config_readings {
+        assert_eq!(reading.answer.clone().unwrap().1.unwrap(), "NULL", "{node}");
+    }
+
+    for node in harness.model().nodes.clone() {
+        let log = harness.try_shell(node.name.as_str(), "cat ~/server.log").await.unwrap();
+        let errors = log.lines().filter(|line| {
+            ["WARNING:", "ERROR:", "FATAL:"]
+                .iter()
+                .any(|level| line.contains(level))
+        });
+        let false_leads: Vec<&str> = errors
+            .filter(|line| !line.contains(fact) && !RELATED_ERRORS.iter().any(|text| line.contains(text)))
+            .collect();
+        assert!(false_leads.is_empty(), "{}: {false_leads:#?}", node.name);
+    }
 }
 
 /// `fact` decides the case. The checklist must show it on `node`, and so must the variant's shortest way to the evidence.
@@ -73,7 +104,7 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     harness.until_true("the task", |model| script(model).at >= goal).await;
     let is_read = |model: Model| {
         let readings = &script(model).goal.readings;
-        !readings.is_empty() && readings.iter().all(|reading| reading.answer.is_some())
+        readings.iter().all(|reading| reading.answer.is_some())
     };
     harness.until_true("the goal's first reading", is_read).await;
     assert!(
@@ -112,12 +143,22 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     }
     assert!(output.contains(fact), "the evidence lacks {fact}: {output}");
 
+    assert_no_false_lead(&mut harness, fact).await;
     type_in(&mut harness, &solution).await;
     harness.until_true("the goal", |model| script(model).at > goal).await;
     let answer = script(harness.model()).question_at_step(goal + 1).unwrap().answer;
     harness.session.handle_message(Msg::Play(Playback::Answer(answer)));
     let report = LearnerReport::from_script(script(harness.model()), harness.model().shared.now);
     assert_eq!((report.points, report.max_points, report.hints), (2, 2, 0));
+
+    // The debrief's figures for the shortest repair are those of the solution.
+    let played = script(harness.model());
+    let shortest = played.steps[goal + 4].shortest_repair.unwrap();
+    let costs = &played.costs;
+    assert_eq!(
+        (costs.restarts, costs.rebuilds, costs.failed_tests),
+        (shortest.restarts, shortest.rebuilds, 0)
+    );
     harness.close().await;
 }
 
@@ -132,7 +173,8 @@ macro_rules! cases {
         $(async fn $long(harness: Harness) {
             play(harness, $variant, $fact).await;
         })*
-        everywhere! { WriterPlan::default(); $($short)*; $($long)* }
+        $(crate::on_backends! { (cfg(all())) shape_of($short_variant.0); $short })*
+        $(crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of($variant.0); $long })*
     };
 }
 
@@ -173,43 +215,19 @@ fn every_variant_is_played() {
     }
 }
 
-everywhere! { WriterPlan::default();
-    ;
-    clearing_the_rule_is_no_repair
-    repair_that_loses_writes_fails_the_drill
-}
+crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of(STALE_REPLICA); drill_without_a_test_still_counts_the_writes }
 
-async fn open_task(harness: &mut Harness, drill: &str, variant: &str) {
-    harness.session.lab.shared.script = Some(Script {
-        interactive: true,
-        ..script_of(drill, variant)
-    });
+async fn drill_without_a_test_still_counts_the_writes(mut harness: Harness) {
+    let mut played = script_of(STALE_REPLICA, "apply-delay");
+    let goal = played.goal_step_of_task(0);
+    played.steps[goal].experiments.clear();
+    played.interactive = true;
+    harness.session.lab.shared.script = Some(played);
     harness
         .until_true("the task", |model| script(model).has_open_task())
         .await;
-}
 
-async fn clearing_the_rule_is_no_repair(mut harness: Harness) {
-    open_task(&mut harness, HANGING_COMMITS, "synchronous-rule").await;
-    harness.try_command("sync first 1 (s1)").await.unwrap_err();
-    harness
-        .command("shell p psql -c \"ALTER SYSTEM SET synchronous_standby_names = ''\" -c 'SELECT pg_reload_conf()'")
-        .await;
-
-    harness.until_true("commits", |model| script(model).met == [true]).await;
-    let later = harness.model().shared.now.plus_ms(UNTOUCHED_MS);
-    harness
-        .until_true("the goal's time", |model| model.shared.now >= later)
-        .await;
-    assert!(script(harness.model()).has_open_task());
-    harness.close().await;
-}
-
-async fn repair_that_loses_writes_fails_the_drill(mut harness: Harness) {
-    open_task(&mut harness, STALE_REPLICA, "apply-delay").await;
-    harness
-        .until_true("writes", |model| model.ledger.counts().acked > 0)
-        .await;
+    harness.try_command("sync off").await.unwrap_err();
     harness.command("shell p psql -c 'DELETE FROM replab.writes'").await;
     harness
         .command("shell s1 psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay' -c 'SELECT pg_reload_conf()'")
