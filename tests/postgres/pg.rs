@@ -343,10 +343,10 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
         sample.system_identifier,
         p.control.sample().await.unwrap().system_identifier
     );
-    assert!(matches!(
-        x.control.write_heartbeat(0, 1).await,
-        Err(ControlError::Malformed(_))
-    ));
+    // The heartbeat is refused once, and then waits until its table exists.
+    let refusal = x.control.write_heartbeat(0, 1).await.unwrap_err();
+    assert_eq!(refusal.sqlstate(), Some("42P01"));
+    assert_eq!(x.control.has_row(sql::ACCEPTS_HEARTBEAT).await, Ok(false));
 }
 
 fn lab_passfile(lab: &Lab, node: &str) -> String {
