@@ -185,3 +185,32 @@ pub(super) fn draw_seed(common: &GlobalOptions, name: &str) -> Result<u64, LoadE
     let new_seed = fastrand::choice(saved.seeds_of_new_variants(&script));
     Ok(new_seed.unwrap_or_else(|| fastrand::u64(1..=drill.variants.len() as u64)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seed_is_no_better_a_guess_than_any_other_choice() {
+        let mut lucky_guesses = 0;
+        for drill in ["72", "73", "74", "75"] {
+            for seed in 1..=6 {
+                let edition = Edition {
+                    seed,
+                    ..Edition::default()
+                };
+                let original = replab_scenario::load_for_edition(drill, edition).unwrap().script;
+                let mut played = original.clone();
+                shuffle_causes(&mut played);
+
+                let question = played.question_at_step(played.goal_step_of_task(0) + 1).unwrap();
+                lucky_guesses += u32::from(question.answer as u64 + 1 == seed);
+                played.restore_order_of_causes();
+                assert_eq!(played, original);
+            }
+        }
+
+        // By chance, 4 of the 24 would be right.
+        assert!(lucky_guesses <= 8, "{lucky_guesses}");
+    }
+}

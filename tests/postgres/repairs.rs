@@ -2,12 +2,12 @@
 
 mod own_lessons;
 
-use replab_model::Model;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::FailureKind::{
     self, ChangeNotReplicated, CommitUnprotected, DataLost, NodeBroken, RestoreIncomplete, RowsMissing, WalKept,
 };
-use replab_model::lessons::script::{MistakeKind, Script, Solver};
+use replab_model::lessons::script::{MistakeKind, Script, Solver, Step};
+use replab_model::{Model, Node};
 
 use self::Verdict::{Accepted, Forbidden, Refused, Untested};
 use crate::support::built_in::{script, script_of, shape_of};
@@ -30,7 +30,7 @@ enum Verdict {
 async fn open_task(harness: &mut Harness, lesson: Script, number: usize) {
     let mut tasks = (0..lesson.steps.len()).filter(|at| lesson.steps[*at].kind_name() == "task");
     let task = tasks.nth(number - 1).unwrap();
-    let has_earlier_text = lesson.steps[..task].iter().any(|step| step.is_text());
+    let has_earlier_text = lesson.steps[..task].iter().any(Step::is_text);
     let goal = lesson.goal_step_of_task(task);
 
     harness.listen();
@@ -90,7 +90,7 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
         Refused(kind, value) => {
             assert_eq!(failure.unwrap().kind, kind);
             assert!(failure.unwrap().text.contains(value) && played.has_open_task());
-            let is_thawed = |model: Model| !model.nodes.iter().any(|node| node.is_frozen());
+            let is_thawed = |model: Model| !model.nodes.iter().any(Node::is_frozen);
             harness.until_true("the end of the test's faults", is_thawed).await;
         }
     }
@@ -152,7 +152,10 @@ cases! { (ignore = "long: the extended suite runs it")
         [set!("p", "synchronous_standby_names = ''")] => Untested,
         [set!("p", "synchronous_standby_names = 's2, s1'")] => Refused(CommitUnprotected, "s1"),
         [set!("p", "synchronous_standby_names = 'ANY 1 (s1, s2)'")] => Refused(CommitUnprotected, "s1"),
+        [set!("p", "synchronous_standby_names = '*'")] => Refused(CommitUnprotected, "synchronous_standby_names"),
+        [set!("p", "synchronous_standby_names = 's1'"), set!("s1", "fsync = off")] => Refused(CommitUnprotected, "fsync"),
         [
+            set!("s1", "fsync = on"),
             set!("p", "synchronous_standby_names = 'standby1'"),
             set!("s1", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl application_name=standby1'"),
         ] => Accepted;
@@ -190,7 +193,8 @@ cases! { (ignore = "long: the extended suite runs it")
 
     clients_role_opts_out: "41" "" 1,
         ["sync any 1 (s1, s2)", "p$ psql -c 'ALTER ROLE replab_writer SET synchronous_commit = off'"]
-            => Refused(CommitUnprotected, "off");
+            => Refused(CommitUnprotected, "off"),
+        ["p$ psql -c 'ALTER ROLE replab_writer RESET ALL'", "sync first 1 (*)"] => Accepted;
     limit_is_raised_on_the_command_line: "42" "" 1,
         ["s1$ pg_ctl restart -o '-c max_connections=300'", "s2$ pg_ctl start -o '-c max_connections=300'"]
             => Refused(NodeBroken, "s1"),

@@ -35,11 +35,26 @@ pub(super) async fn run(lab: &Context, primary: &NodeName, standbys: &[NodeName]
             let text = format!("{standby} wasn't streaming");
             return Err(refusal_with_log(standby, FailureKind::NodeBroken, text));
         }
+        if control_of(lab, standby)?.has_row(sql::IS_FSYNC_OFF).await? {
+            let text = format!("{standby} had fsync = off, so it confirms commits that aren't on its disk yet");
+            return Err(refusal(FailureKind::CommitUnprotected, text));
+        }
     }
     poll_until_true(OTHERS_TIMEOUT, POLL_INTERVAL, || {
         control.has_row(sql::HAVE_ALL_STANDBYS_REPLIED)
     })
     .await?;
+
+    if control
+        .has_row(&sql::is_priority_shared_by_more_than(standbys.len()))
+        .await?
+    {
+        let text = format!(
+            "several standbys matched one entry of synchronous_standby_names, so only luck could make {} synchronous",
+            joined(standbys, " and ")
+        );
+        return Err(refusal(FailureKind::CommitUnprotected, text));
+    }
 
     // The clients' role may have a setting of its own, so another role stands for everybody else.
     for role in [

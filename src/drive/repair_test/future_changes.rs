@@ -37,9 +37,15 @@ pub(super) async fn check_copy(table: &UserTable, copy: &UserTable, target: &mut
             Some(query) => target.values(&query).await.is_ok_and(|answer| answer == ["t"]),
             None => true,
         };
-        if !keeps_values || copied.has_more_constraints_than(published) {
+        let restriction = if keeps_values {
+            copied.constraint_missing_from(published)
+        } else {
+            Some("type")
+        };
+        if let Some(restriction) = restriction {
             let column = format!("{}.{}", copy.name, copied.name);
-            let text = format!("{column} on {node} couldn't take every value that the publisher allows");
+            let text =
+                format!("the {restriction} of {column} on {node} didn't allow every value that the publisher does");
             return Err(refusal(FailureKind::ChangeNotReplicated, text));
         }
     }

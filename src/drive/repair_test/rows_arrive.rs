@@ -122,7 +122,7 @@ impl ReplicatedTable<'_> {
             if !polling.retry().await {
                 let node = &self.target.node;
                 let text = format!(
-                    "{node} was missing {missing} of {}'s rows in {}",
+                    "{node} had no exact copy of {missing} of {}'s rows in {}",
                     self.source.node, self.table.name
                 );
                 return Err(refusal_with_log(node, FailureKind::RowsMissing, text));

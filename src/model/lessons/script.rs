@@ -176,7 +176,7 @@ pub struct Script {
     pub drill: Option<Drill>,
     /// What the learner's repair has cost, for a drill's debrief.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub costs: RepairCosts,
+    pub costs: Box<RepairCosts>,
     /// The nodes that were healthy when the last task with a test began.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub healthy_before_task: Vec<NodeName>,

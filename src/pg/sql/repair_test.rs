@@ -77,3 +77,15 @@ FROM pg_ls_waldir() WHERE name = '{segment}'",
 /// A row when each connected standby has caught up and has reported its position.
 pub const HAVE_ALL_STANDBYS_REPLIED: &str =
     "SELECT 1 FROM pg_stat_get_wal_senders() WHERE state <> 'streaming' OR flush_lsn IS NULL HAVING count(*) = 0";
+
+/// A row if the server reports WAL as flushed without syncing it.
+pub const IS_FSYNC_OFF: &str = "SELECT 1 WHERE current_setting('fsync') = 'off'";
+
+/// A row if more than so many standbys share a priority, and only some of them are synchronous. Which ones then depends
+/// on the order in which they have connected.
+pub fn is_priority_shared_by_more_than(count: usize) -> String {
+    format!(
+        "SELECT 1 FROM pg_stat_get_wal_senders() GROUP BY sync_priority \
+         HAVING bool_or(sync_state = 'sync') AND bool_or(sync_state = 'potential') AND count(*) > {count}"
+    )
+}

@@ -136,8 +136,12 @@ impl UserTable {
 }
 
 impl Column {
-    pub fn has_more_constraints_than(&self, other: &Self) -> bool {
-        (self.is_required && !other.is_required) || (self.is_unique && !other.is_unique)
+    /// A constraint of this column that the other doesn't have, in words.
+    pub fn constraint_missing_from(&self, other: &Self) -> Option<&'static str> {
+        if self.is_required && !other.is_required {
+            return Some("NOT NULL constraint");
+        }
+        (self.is_unique && !other.is_unique).then_some("UNIQUE constraint")
     }
 
     /// Gives `t` if this column's widest value survives in the copy's type, and otherwise `f` or an error. None if the

@@ -521,7 +521,7 @@ const ORDER_OF_CHECKS: &[Detour] = &[
             ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
             Shell("s1", "sed -i '$d' $PGDATA/postgresql.auto.conf; pg_ctl reload"),
-            Sees("s1 doesn't stream yet"),
+            Sees("s1 isn't streaming yet"),
         ],
     ),
     (

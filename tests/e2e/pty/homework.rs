@@ -288,7 +288,7 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
     };
 
     // The fifth variant's cause is right, but the choices are shuffled.
-    for (name, cause, number_in_file) in [("Ada", "with a delay", "5"), ("Ben", "a replication slot", "1")] {
+    for (name, cause) in [("Ada", "with a delay"), ("Ben", "a replication slot")] {
         let out = env.path().join(format!("{name}.replab")).display().to_string();
         let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
         let mut terminal = Terminal::start(&env, &words, SMALL);
@@ -306,7 +306,9 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         let screen = terminal.text();
         let line = screen.lines().find(|line| line.contains(cause)).unwrap();
         let choice = line.split_whitespace().next().unwrap();
-        assert_ne!(choice, number_in_file);
+        let listed_at =
+            ["a replication slot", "pg_hba", "wrong password", "removed WAL"].map(|text| screen.find(text).unwrap());
+        assert!(!listed_at.is_sorted());
         terminal.keys(choice);
         terminal.until_text("was one hour on s1");
         leave(&env, &mut terminal);

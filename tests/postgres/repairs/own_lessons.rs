@@ -1,6 +1,6 @@
 //! The experiments on a teacher's own tables, in a file that has no consent.
 
-use super::*;
+use super::{Accepted, Harness, attempt, open_task, shape_of};
 
 const LESSON: &str = r#"
 title = "T"

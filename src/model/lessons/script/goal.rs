@@ -85,7 +85,7 @@ pub struct GoalProgress {
     #[serde(default)]
     pub is_feedback_general: bool,
     #[serde(default)]
-    pub test: RepairTest,
+    pub test: Box<RepairTest>,
 }
 
 impl GoalQuery {

@@ -53,7 +53,7 @@ fn describe_failure(failure: &TestFailure, view: &View) -> String {
         "["
     };
     format!(
-        "{}. Without a copy, that can't be undone: press {keys} to start again",
+        "{}. Unless that data still exists somewhere, it is gone for good: press {keys} to start again",
         failure.text
     )
 }
