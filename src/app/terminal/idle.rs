@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use replab_model::cluster::journal::EntryKind;
 use replab_model::lessons::script::{Script, StepProgress};
 use replab_model::{Lab, LabStage};
 use tokio::time::Instant;
@@ -30,9 +31,13 @@ impl IdleTimer {
     /// Whether the lab has neither measured anything nor changed its state for a minute. The journal reports each
     /// change of state.
     pub fn has_expired(&mut self, lab: &Lab) -> bool {
-        let entries = lab.shared.journal.total_entries_written();
-        if entries != self.journal_entries || is_measuring(lab) {
-            self.journal_entries = entries;
+        let journal = &lab.shared.journal;
+        // An overload is no change in the lab, and waking up would only add to it.
+        let has_changed = journal
+            .entries_since(self.journal_entries)
+            .any(|entry| entry.kind != EntryKind::Overloaded);
+        self.journal_entries = journal.total_entries_written();
+        if has_changed || is_measuring(lab) {
             self.restart();
         }
         self.active_at.elapsed() >= IDLE_AFTER
@@ -60,6 +65,7 @@ fn waits_for_reader(script: &Script) -> bool {
 mod tests {
     use replab_model::Stamp;
     use replab_model::cluster::messages::Msg;
+    use replab_model::cluster::nodes::sample::Observation;
     use replab_model::cluster::nodes::topology::Topology;
     use replab_model::lessons::script::Step;
 
@@ -102,10 +108,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn journal_entry_ends_idle_mode() {
+    async fn journal_entry_ends_idle_mode_unless_it_reports_an_overload() {
         let mut lab = lab_in(StepProgress::Reading(Stamp(0)));
         let mut timer = IdleTimer::new();
         tokio::time::advance(IDLE_AFTER).await;
+        assert!(timer.has_expired(&lab));
+
+        replab_model::update(&mut lab, Stamp(0), Msg::Observed(Observation::Overloaded(true)));
+        assert_eq!(lab.shared.journal.total_entries_written(), 1);
         assert!(timer.has_expired(&lab));
 
         replab_model::update(&mut lab, Stamp(0), Msg::Stalled(3_000));
