@@ -98,6 +98,9 @@ async fn start_cluster(op: &Operation, topology: &Topology) -> ActionResult {
         .map(|plan| async { Some((plan.name.clone(), lab.read_sample(&plan.name).await?)) });
     let samples = join_all(reads).await.into_iter().flatten().collect();
     for plan in &topology.nodes {
+        // A standby may have accepted the template's password just before it replayed the change.
+        lab.control_connection(&plan.name)?
+            .prefer_password(&lab.passwords.control);
         member::spawn_sampler(lab, &plan.name);
     }
 

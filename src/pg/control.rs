@@ -243,7 +243,7 @@ impl Control {
     }
 
     /// Puts a password that works first, so that the server's log doesn't fill with refused log-ins.
-    fn prefer_password(&self, password: &Secret) {
+    pub fn prefer_password(&self, password: &Secret) {
         let passwords = &mut self.lock_connect_params().passwords;
         passwords.retain(|other| other != password);
         passwords.insert(0, password.clone());
