@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use replab_drive::{Context, RoleHolders};
 use replab_model::cluster::command::{Command, CommandOrigin, WhyCommand};
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, WriterPlan};
+use replab_model::cluster::messages::{Effect, LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::sample::Observation;
 use replab_model::cluster::patroni::Patroni;
 use replab_model::cluster::work::readers::ReadTargets;
@@ -513,15 +513,22 @@ impl LabSession {
                 }
                 None => request.answer(Reply::failed("this lab has no screen")),
             },
-            SocketAction::Play(control) => {
-                let before = self.lab.shared.script.clone();
-                self.handle_message(Msg::Play(control));
-                if self.lab.shared.script == before {
-                    request.answer(Reply::failed("no lesson accepts that now"));
-                } else {
-                    request.answer(Reply::empty_success());
-                }
+            SocketAction::Play(control) => request.answer(self.control_lesson(control)),
+            SocketAction::Answer(index) => {
+                let script = self.lab.shared.script.as_ref();
+                let position = script.map_or(index, |script| script.shown_position_of_choice(index));
+                request.answer(self.control_lesson(Playback::Answer(position)));
             }
+        }
+    }
+
+    fn control_lesson(&mut self, control: Playback) -> Reply {
+        let before = self.lab.shared.script.clone();
+        self.handle_message(Msg::Play(control));
+        if self.lab.shared.script == before {
+            Reply::failed("no lesson accepts that now")
+        } else {
+            Reply::empty_success()
         }
     }
 

@@ -169,6 +169,8 @@ pub enum SocketAction {
     Command(Command),
     /// Moves the lesson forward or back.
     Play(Playback),
+    /// Answers with the choice that has this index in the lesson's file. A drill's screen shows another order.
+    Answer(usize),
     /// The servers' addresses, for client applications.
     Env,
     /// The state of all nodes.
@@ -205,6 +207,7 @@ impl FromStr for SocketAction {
             Err(why) => why,
         };
         match text.parse::<Playback>() {
+            Ok(Playback::Answer(index)) if text.trim_start().starts_with("answer") => Ok(Self::Answer(index)),
             Ok(control) => Ok(Self::Play(control)),
             Err(_) => Err(not_a_command.to_string()),
         }

@@ -215,7 +215,7 @@ pub async fn wait_for_standbys_to_replay(lab: &Context, primary: &NodeName) -> R
 pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     // This waits for a running experiment, which would otherwise go on with the new nodes.
-    lab.baseline.lock().await.clear();
+    drop(lab.baseline.lock().await);
 
     lab.stop_writers().await;
     consoles::close_all_sessions(lab);

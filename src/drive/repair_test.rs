@@ -26,8 +26,27 @@ use crate::{Context, Failure, boxed};
 const PATIENCE: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The tables from before the task. It is locked while an experiment runs.
-pub(crate) type SharedBaseline = Mutex<Vec<nothing_lost::SavedTable>>;
+/// It is locked while an experiment runs.
+pub(crate) type SharedBaseline = Mutex<Baseline>;
+
+/// The primary's tables from before the task.
+#[derive(Debug, Default)]
+pub(crate) struct Baseline {
+    tables: Vec<nothing_lost::SavedTable>,
+    /// Why they couldn't be read.
+    error: Option<String>,
+}
+
+impl Baseline {
+    /// Fails if they couldn't be read, because an empty list would pass any comparison.
+    fn tables(&self) -> TestResult<&[nothing_lost::SavedTable]> {
+        let Some(why) = &self.error else {
+            return Ok(&self.tables);
+        };
+        let text = format!("the tables couldn't be read before the task ({why}). Please start the chapter again");
+        Err(Failure::Other(text).into())
+    }
+}
 
 /// Why an experiment has not passed.
 #[derive(Debug)]
@@ -58,9 +77,12 @@ fn refusal_with_log(node: &NodeName, kind: FailureKind, text: String) -> TestErr
 pub async fn save_baseline(lab: Arc<Context>, run: QueryRun, primary: Option<NodeName>) {
     let work = async {
         let mut baseline = lab.baseline.lock().await;
-        baseline.clear();
+        *baseline = Baseline::default();
         if let Some(primary) = &primary {
-            *baseline = nothing_lost::save_tables(&lab, primary).await?;
+            match nothing_lost::save_tables(&lab, primary).await {
+                Ok(tables) => baseline.tables = tables,
+                Err(why) => baseline.error = Some(why.to_string()),
+            }
         }
         Ok(())
     };
@@ -122,7 +144,7 @@ async fn require_running(lab: &Context, node: &NodeName) -> TestResult {
     Ok(())
 }
 
-fn control_of(lab: &Context, node: &NodeName) -> TestResult<Control> {
+fn control_of(lab: &Context, node: &NodeName) -> Result<Control, Failure> {
     Ok(lab.control_connection(node)?.with_long_timeout())
 }
 

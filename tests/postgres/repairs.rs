@@ -204,6 +204,8 @@ cases! { (ignore = "long: the extended suite runs it")
             => Untested;
     other_sessions_skip_the_slow_standby: "52" "" 1,
         ["sync first 1 (s2)", "set synchronous_commit local on p"] => Refused(CommitUnprotected, "local");
+    quorum_does_not_wait_for_a_disk: "52" "" 2,
+        ["sync any 1 (s1, s2)", "set synchronous_commit remote_write on p"] => Refused(CommitUnprotected, "remote_write");
     network_is_repaired_against_the_task: "49" "" 1,
         ["heal"] => Forbidden;
     old_primary_does_not_replay: "49" "" 1,
@@ -231,6 +233,14 @@ cases! { (ignore = "long: the extended suite runs it")
             set!("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'"),
             "s1$ pg_ctl restart -o '-c primary_slot_name='",
         ] => Refused(ChangeNotReplicated, "slot");
+    rule_is_only_on_the_command_line: "59" "" 4,
+        ["s2$ pg_ctl restart -o '-c synchronous_standby_names=p,s1'"] => Refused(CommitUnprotected, "s1");
+    both_servers_are_updated_by_hand: "60" "" 3,
+        [
+            "b$ psql -Atc \"SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname) FROM pg_subscription\" | psql",
+            "a$ psql -c \"UPDATE products SET name = 'coffee' WHERE id = 1\"",
+            "b$ psql -c \"UPDATE products SET name = 'coffee' WHERE id = 1\"",
+        ] => Refused(ChangeNotReplicated, "products");
     existing_rows_are_not_copied: "60" "" 2,
         [
             CREATE_PRODUCTS,

@@ -45,7 +45,7 @@ const START_DEADLINE: Duration = Duration::from_mins(5);
 pub struct Harness {
     pub session: LabSession,
     is_listening: bool,
-    env: TestEnv,
+    pub env: TestEnv,
 }
 
 pub fn name(text: &str) -> NodeName {

@@ -36,7 +36,7 @@ fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody
         Key::Char(' ' | '.') | Key::Enter => command("next"),
         Key::Backspace => command("back"),
         Key::Char('H') => command("hint"),
-        Key::Char(digit @ '1'..='9') => command(&format!("answer {digit}")),
+        Key::Char(digit @ '1'..='9') => command(&format!("choose {digit}")),
         Key::Char('[') => command(&format!("chapter {}", chapter.max(1))),
         Key::Char(']') => command(&format!("chapter {}", chapter + 1)),
         Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab => {

@@ -19,6 +19,8 @@ use crate::{Context, Result};
 /// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password
 /// file is written to `dir`.
 pub async fn close_lab_keeping_servers(lab: &Arc<Context>, dir: &Path) -> Result<Vec<String>> {
+    // An interrupted experiment could leave a server frozen or stopped.
+    let _no_experiment = lab.baseline.lock().await;
     lab.stop_writers().await;
 
     let nodes = lab.nodes().clone();

@@ -34,7 +34,7 @@ pub(super) async fn check_copy(table: &UserTable, copy: &UserTable, target: &mut
 
     for (published, copied) in table.columns_paired_with(copy) {
         let keeps_values = match published.select_whether_values_fit(copied) {
-            Some(query) => target.values(&query).await.is_ok_and(|answer| answer == ["t"]),
+            Some(query) => target.is_true_without_data_error(&query).await?,
             None => true,
         };
         let restriction = if keeps_values {

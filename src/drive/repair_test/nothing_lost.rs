@@ -9,7 +9,7 @@ use replab_pg::sql::test_rows::UserTable;
 
 use super::rows_arrive::send_marker;
 use super::test_session::{RowHashes, TestSession};
-use super::{TestError, TestResult, control_of, gets_row, refusal, refusal_with_log, require_running};
+use super::{Baseline, TestError, TestResult, control_of, gets_row, refusal, refusal_with_log, require_running};
 use crate::Context;
 
 /// One of the primary's tables when the task began.
@@ -21,7 +21,7 @@ pub struct SavedTable {
     rows: RowHashes,
 }
 
-pub(super) async fn save_tables(lab: &Context, primary: &NodeName) -> TestResult<Vec<SavedTable>> {
+pub(super) async fn save_tables(lab: &Context, primary: &NodeName) -> crate::Result<Vec<SavedTable>> {
     let mut saved = Vec::new();
     for database in control_of(lab, primary)?.query_column(sql::DATABASES).await? {
         for table in TestSession::tables(lab, primary, &database).await? {
@@ -41,9 +41,9 @@ pub(super) async fn save_tables(lab: &Context, primary: &NodeName) -> TestResult
     Ok(saved)
 }
 
-pub(super) async fn run(lab: &Context, request: &ExperimentRequest, baseline: &[SavedTable]) -> TestResult {
+pub(super) async fn run(lab: &Context, request: &ExperimentRequest, baseline: &Baseline) -> TestResult {
     check_acknowledged_writes(lab, request).await?;
-    for saved in baseline {
+    for saved in baseline.tables()? {
         check_table(lab, &request.primary, saved).await?;
     }
 

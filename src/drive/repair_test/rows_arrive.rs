@@ -12,10 +12,12 @@ use replab_pg::sql::test_rows::UserTable;
 
 use super::nothing_lost::SavedTable;
 use super::test_session::TestSession;
-use super::{PATIENCE, POLL_INTERVAL, TestResult, control_of, future_changes, gets_row, refusal, refusal_with_log};
+use super::{
+    Baseline, PATIENCE, POLL_INTERVAL, TestResult, control_of, future_changes, gets_row, refusal, refusal_with_log,
+};
 use crate::Context;
 
-pub(super) async fn run(lab: &Context, primary: &NodeName, nodes: &[NodeName], baseline: &[SavedTable]) -> TestResult {
+pub(super) async fn run(lab: &Context, primary: &NodeName, nodes: &[NodeName], baseline: &Baseline) -> TestResult {
     if nodes.is_empty() {
         return Err(refusal(FailureKind::NodeBroken, "no standby was running".to_owned()));
     }
@@ -23,7 +25,7 @@ pub(super) async fn run(lab: &Context, primary: &NodeName, nodes: &[NodeName], b
     for node in nodes {
         let sample = control_of(lab, node)?.sample().await?;
         let tables = if sample.role == Role::Primary && node != primary {
-            published_tables(lab, primary, baseline).await?
+            published_tables(lab, primary, baseline.tables()?).await?
         } else {
             Vec::new()
         };

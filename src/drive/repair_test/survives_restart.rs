@@ -67,7 +67,7 @@ async fn restart(lab: &Context, node: &NodeName) -> TestResult {
     let text = if has_started && lab.runtime.is_up(node).await? {
         lab.refresh_control(node).await?;
         lab.sample_node(node).await;
-        format!("{node} wouldn't start with only its files, so the lab started it with your options again")
+        format!("{node} didn't come up from its files alone, so the lab started it with its earlier command line")
     } else {
         format!("{node} didn't come back after a restart, so you need to fix it and start it")
     };

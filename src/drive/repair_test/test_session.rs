@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use replab_model::NodeName;
 use replab_pg::console::{Console, QueryLimits};
+use replab_pg::control::ServerError;
 use replab_pg::overload;
 use replab_pg::secret::Secret;
 use replab_pg::sql::test_rows::{self, UserTable};
@@ -78,6 +79,25 @@ impl TestSession {
 
     /// All values of the last result, row by row.
     pub async fn values(&mut self, statements: &str) -> Result<Vec<String>> {
+        let answer = self.run(statements).await?;
+        answer.map_err(|error| self.failure(&error))
+    }
+
+    /// Whether a query gives true. A value that a type refuses (SQLSTATE class 22) counts as false.
+    pub async fn is_true_without_data_error(&mut self, query: &str) -> Result<bool> {
+        match self.run(query).await? {
+            Ok(values) => Ok(values == ["t"]),
+            Err(error) if error.code.starts_with("22") => Ok(false),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
+    fn failure(&self, error: &ServerError) -> Failure {
+        Failure::Other(format!("on {}, {error}", self.node))
+    }
+
+    /// The outer error means that the server didn't answer.
+    async fn run(&mut self, statements: &str) -> Result<Result<Vec<String>, ServerError>> {
         let limits = QueryLimits {
             rows: usize::MAX,
             value: usize::MAX,
@@ -86,8 +106,8 @@ impl TestSession {
 
         let node = &self.node;
         match self.console.run(statements, limits).await?.results() {
-            Ok(mut results) => Ok(results.pop().into_iter().flatten().flatten().flatten().collect()),
-            Err(Some(error)) => Err(Failure::Other(format!("on {node}, {error}"))),
+            Ok(mut results) => Ok(Ok(results.pop().into_iter().flatten().flatten().flatten().collect())),
+            Err(Some(error)) => Ok(Err(error)),
             Err(None) => Err(Failure::Other(format!("{node} doesn't answer"))),
         }
     }

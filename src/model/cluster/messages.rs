@@ -337,7 +337,7 @@ impl FromStr for Playback {
             ["back"] => Ok(Self::Back),
             ["hint"] => Ok(Self::Hint),
             ["again"] => Ok(Self::Restart),
-            ["answer", n] => number(n).map(Self::Answer).ok_or_else(none),
+            ["answer" | "choose", n] => number(n).map(Self::Answer).ok_or_else(none),
             ["chapter", n] => number(n).map(Self::Jump).ok_or_else(none),
             ["step", n] => number(n).map(Self::Step).ok_or_else(none),
             _ => Err(none()),

@@ -288,7 +288,11 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
     };
 
     // The fifth variant's cause is right, but the choices are shuffled.
-    for (name, cause) in [("Ada", "with a delay"), ("Ben", "a replication slot")] {
+    for (name, cause) in [
+        ("Ada", "with a delay"),
+        ("Ben", "a replication slot"),
+        ("Script", "with a delay"),
+    ] {
         let out = env.path().join(format!("{name}.replab")).display().to_string();
         let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
         let mut terminal = Terminal::start(&env, &words, SMALL);
@@ -309,13 +313,21 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         let listed_at =
             ["a replication slot", "pg_hba", "wrong password", "removed WAL"].map(|text| screen.find(text).unwrap());
         assert!(!listed_at.is_sorted());
-        terminal.keys(choice);
+        if name == "Script" {
+            assert_ne!(choice, "5");
+            assert!(env.replab(&["do", "answer 5"]).status().unwrap().success());
+        } else if name == "Ada" {
+            assert!(env.replab(&["do", "choose", choice]).status().unwrap().success());
+        } else {
+            terminal.keys(choice);
+        }
         terminal.until_text("was one hour on s1");
         leave(&env, &mut terminal);
     }
 
-    let grades: Value = serde_json::from_str(&teacher(&env, "grade Ada.replab Ben.replab --json")).unwrap();
-    for (student, points) in [(0, 2), (1, 1)] {
+    let grades: Value =
+        serde_json::from_str(&teacher(&env, "grade Ada.replab Ben.replab Script.replab --json")).unwrap();
+    for (student, points) in [(0, 2), (1, 1), (2, 2)] {
         let hand_in = &grades["students"][student]["hand_ins"][0];
         assert_eq!(hand_in["flags"], json!([]));
         assert_eq!(hand_in["learner"]["points"], points);

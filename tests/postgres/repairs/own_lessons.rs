@@ -1,6 +1,8 @@
 //! The experiments on a teacher's own tables, in a file that has no consent.
 
-use super::{Accepted, Harness, attempt, open_task, shape_of};
+use std::process::Command;
+
+use super::{Accepted, FailureKind, Harness, Model, Node, Refused, attempt, open_task, shape_of};
 
 const LESSON: &str = r#"
 title = "T"
@@ -40,7 +42,10 @@ goal = { sql = "SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_r
 test = ["nothing-lost", "rows-arrive b"]
 "#;
 
-crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of("60"); new_rows_fit_a_teachers_tables_and_use_its_role }
+crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of("60");
+    new_rows_fit_a_teachers_tables_and_use_its_role
+    tables_that_could_not_be_saved_are_not_called_complete
+}
 
 async fn new_rows_fit_a_teachers_tables_and_use_its_role(mut harness: Harness) {
     open_task(&mut harness, replab_scenario::parse("own", LESSON).unwrap().script, 1).await;
@@ -59,4 +64,55 @@ async fn new_rows_fit_a_teachers_tables_and_use_its_role(mut harness: Harness) {
         assert_eq!(harness.psql("b", &count).await, rows, "{table}");
     }
     harness.close().await;
+}
+
+async fn tables_that_could_not_be_saved_are_not_called_complete(mut harness: Harness) {
+    let lesson = r#"
+        title = "T"
+        summary = "S"
+        cluster.node = [{ name = "a", group = "a" }, { name = "b", group = "b" }]
+        [[step]]
+        task = "Let people in."
+        goal = { sql = "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'replab_lesson'", on = "a", value = true }
+        test = "nothing-lost"
+    "#;
+    let setup = "CREATE TABLE public.orders AS SELECT 1 AS id; ALTER ROLE replab_lesson NOLOGIN";
+    harness.psql("a", setup).await;
+    open_task(&mut harness, replab_scenario::parse("own", lesson).unwrap().script, 1).await;
+
+    let lines = ["a$ psql -c 'DROP TABLE public.orders; ALTER ROLE replab_lesson LOGIN'"];
+    attempt(
+        &mut harness,
+        &lines,
+        Refused(FailureKind::Inconclusive, "replab_lesson"),
+    )
+    .await;
+    harness.close().await;
+}
+
+#[lab_test(multi_thread)]
+#[ignore = "long: the extended suite runs it"]
+async fn servers_that_are_kept_during_a_test_all_run() {
+    let lesson = r#"
+        title = "T"
+        summary = "S"
+        cluster.standbys = 2
+        step = [{ task = "Wait.", goal = "streaming = 2", test = "survives-restart" }]
+    "#;
+    let (topology, writer) = shape_of("41");
+    let Some(mut harness) = Harness::of_processes(topology, writer).await else {
+        return;
+    };
+    open_task(&mut harness, replab_scenario::parse("own", lesson).unwrap().script, 1).await;
+    let is_restarting = |model: Model| !model.nodes.iter().all(Node::is_running);
+    harness.until_true("the test's restart", is_restarting).await;
+
+    let kept = harness.session.close_keeping_servers(harness.env.path().to_owned());
+    let lines = kept.await.unwrap();
+    let commands = lines.iter().filter_map(|line| line.split_once(" # "));
+    let answering = commands.filter(|(psql, _)| {
+        let query = format!("{psql} -c 'SELECT 1'");
+        Command::new("sh").args(["-c", &query]).status().unwrap().success()
+    });
+    assert_eq!(answering.count(), 3, "{lines:#?}");
 }

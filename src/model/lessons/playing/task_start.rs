@@ -92,15 +92,9 @@ impl LessonRunner<'_> {
             self.effects.push(Effect::SaveBaseline(run, primary));
         }
 
-        let Some(result) = self.script_mut().goal.test.result.take() else {
+        // A failure is reported by the experiment that needs the rows.
+        if self.script_mut().goal.test.result.take().is_none() {
             return false;
-        };
-        if let Err(failure) = result {
-            let text = format!(
-                "the test won't compare the tables with their earlier rows: {}",
-                failure.text
-            );
-            self.log_to_journal(Tone::Warn, text);
         }
 
         self.script_mut().healthy_before_task = healthy_nodes(self.lab.first_group());

@@ -47,6 +47,17 @@ impl Script {
         self.reorder_causes(&order);
     }
 
+    /// Where the screen shows the current question's choice that has this index in the file.
+    pub fn shown_position_of_choice(&self, index: usize) -> usize {
+        match &self.drill {
+            Some(drill) if self.at == self.goal_step_of_task(0) + 1 => {
+                let position = drill.shown_order.iter().position(|shown| *shown == index);
+                position.unwrap_or(index)
+            }
+            _ => index,
+        }
+    }
+
     /// `order` has the old index of each choice.
     fn reorder_causes(&mut self, order: &[usize]) {
         let at = self.goal_step_of_task(0) + 1;
