@@ -159,15 +159,16 @@ async fn run(cli: Cli) -> Result<u8> {
                 keep,
                 ..RunMode::from_args(common, headless)
             };
-            let lesson = common.open_course()?.resolve(&lesson)?;
+            let course = common.open_course()?;
+            let lesson = course.resolve(&lesson)?;
             let mut edition = Edition {
                 solution,
                 ..Edition::default()
             };
-            if let Some(seed) = seed {
+            if let Some(seed) = seed.or(course.seed_of(&lesson)) {
                 edition.seed = seed;
             } else if !mode.headless {
-                edition.seed = lab_spec::draw_seed(common, &lesson)?;
+                edition.seed = lab_spec::draw_seed(common, &lesson, homework.name.as_deref())?;
             }
             cmd::homework::play(common, &lesson, edition, &mode, homework).await
         }

@@ -9,6 +9,7 @@ use replab_model::lessons::script::Script;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, Scenario};
 
+use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::cmd::{chaos, exam, testdb};
 use crate::app::progress;
 use crate::app::recorder::RecordingTarget;
@@ -72,7 +73,7 @@ impl LabSpec {
     /// A lesson for a learner.
     pub(super) fn lesson(common: &GlobalOptions, name: &str) -> Result<Self, LoadError> {
         let edition = Edition {
-            seed: draw_seed(common, name)?,
+            seed: draw_seed(common, name, None)?,
             ..Edition::default()
         };
         Self::lesson_edition(common, name, edition)
@@ -174,14 +175,26 @@ fn shuffle_causes(script: &mut Script) {
     script.show_causes_in_order(&order);
 }
 
-/// A random seed for a drill, which draws a variant that the learner hasn't met if there is one.
-pub(super) fn draw_seed(common: &GlobalOptions, name: &str) -> Result<u64, LoadError> {
+/// A drill's seed: that of the course, or of the student's unfinished attempt. Otherwise it is random, and draws a variant
+/// that the learner hasn't met if there is one. `student` is the value of `--name`.
+pub(super) fn draw_seed(common: &GlobalOptions, name: &str, student: Option<&str>) -> Result<u64, LoadError> {
     let script = replab_scenario::load_with(name, Edition::default(), common.consent())?.script;
     let Some(drill) = &script.drill else {
         return Ok(Edition::default().seed);
     };
 
-    let (saved, _) = progress::saved_progress_and_warning(&common.open_course()?);
+    // Invalid variables are reported when the lab opens.
+    let automatic = AutomaticHandIns::from_environment().ok().flatten();
+    let student = student.or(automatic.as_ref().map(|hand_ins| hand_ins.student.as_str()));
+
+    let course = common.open_course()?;
+    let saved = progress::saved_progress_of(&script, &course);
+    let mut bookmarks = saved.bookmarks_of(&script, &course).iter();
+    let unfinished = bookmarks.find(|bookmark| bookmark.student() == student);
+    if let Some(seed) = course.seed_of(&script.name).or_else(|| unfinished?.seed) {
+        return Ok(seed);
+    }
+
     let new_seed = fastrand::choice(saved.seeds_of_new_variants(&script));
     Ok(new_seed.unwrap_or_else(|| fastrand::u64(1..=drill.variants.len() as u64)))
 }

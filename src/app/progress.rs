@@ -6,14 +6,17 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use replab_model::Shared;
-use replab_model::lessons::script::{SavedResult, Script, StepKind};
+use replab_model::lessons::script::{Bookmark, Script, StepKind};
 use replab_model::vocabulary::text::{count_with_noun, escape_control_chars};
 use replab_runtime::hash::{FNV_BASIS, fnv};
-use replab_scenario::course::{Course, CourseLesson};
+use replab_scenario::course::{BUILT_IN, Course, CourseLesson};
 use serde::{Deserialize, Serialize};
 
 use crate::app::paths;
+
+mod tracker;
+
+pub use tracker::ProgressTracker;
 
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
@@ -62,12 +65,12 @@ pub struct CourseProgress {
     replab_progress: u32,
     /// By name.
     pub lessons: BTreeMap<String, LessonCompletion>,
-    /// The chapter at which a lesson was left, by the lesson's name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// What released files have in place of `bookmarks`: the chapter at which each lesson was left.
+    #[serde(default, skip_serializing)]
     left_at: BTreeMap<String, String>,
-    /// The learner's results in each lesson of `left_at`.
+    /// The unfinished attempts at each lesson: one for each student, because they may share an account.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    results_so_far: BTreeMap<String, Vec<SavedResult>>,
+    bookmarks: BTreeMap<String, Vec<Bookmark>>,
     /// The variants of a drill that were played to the end, by the drill's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     variants_met: BTreeMap<String, BTreeSet<String>>,
@@ -79,7 +82,7 @@ impl Default for CourseProgress {
             replab_progress: FORMAT,
             lessons: BTreeMap::new(),
             left_at: BTreeMap::new(),
-            results_so_far: BTreeMap::new(),
+            bookmarks: BTreeMap::new(),
             variants_met: BTreeMap::new(),
         }
     }
@@ -91,15 +94,29 @@ impl CourseProgress {
         self.lessons.get(replab_scenario::resolve_renamed_lesson(&lesson.name))
     }
 
-    /// The chapter at which this lesson was left, counted from 0, if it still has a chapter of that name.
-    pub fn chapter_to_resume(&self, script: &Script) -> Option<usize> {
-        let left_at = self.left_at.get(key_of(script))?;
-        script.chapters().position(|(_, name)| name == left_at)
+    /// The unfinished attempts at this lesson.
+    pub fn bookmarks_of(&self, script: &Script, course: &Course) -> &[Bookmark] {
+        self.bookmarks
+            .get(&bookmark_key(script, course))
+            .map_or(&[], Vec::as_slice)
     }
 
-    /// The learner's results at the time when they left this lesson.
-    pub fn results_to_restore(&self, script: &Script) -> Vec<SavedResult> {
-        self.results_so_far.get(key_of(script)).cloned().unwrap_or_default()
+    /// Replaces or removes the bookmark of whoever is playing this lesson.
+    fn set_bookmark(&mut self, script: &Script, course: &Course, bookmark: Option<Bookmark>) {
+        let student = script.hand_in.as_ref().map(|hand_in| hand_in.name.as_str());
+        let bookmarks = self.bookmarks.entry(bookmark_key(script, course)).or_default();
+        bookmarks.retain(|other| other.student() != student);
+        bookmarks.extend(bookmark);
+        self.bookmarks.retain(|_, bookmarks| !bookmarks.is_empty());
+    }
+
+    fn migrate_left_at(&mut self) {
+        for (lesson, chapter) in std::mem::take(&mut self.left_at) {
+            self.bookmarks.entry(lesson).or_default().push(Bookmark {
+                chapter: Some(chapter),
+                ..Bookmark::default()
+            });
+        }
     }
 
     /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
@@ -119,6 +136,14 @@ fn key_of(script: &Script) -> &str {
     replab_scenario::resolve_renamed_lesson(script.file_stem())
 }
 
+/// Outside a course, each week's homework may have the same file name, and a browser may rename a download.
+fn bookmark_key(script: &Script, course: &Course) -> String {
+    match course.lesson_of(&script.name) {
+        Some(_) => key_of(script).to_owned(),
+        None => format!("title/{}", script.title),
+    }
+}
+
 /// The directory of a course's progress file. For a course in a folder it depends on the title, so that the folder may
 /// move.
 fn progress_dir(course: &Course) -> io::Result<PathBuf> {
@@ -131,9 +156,33 @@ fn progress_dir(course: &Course) -> io::Result<PathBuf> {
     })
 }
 
-/// The saved progress, and a warning if the file is corrupt or unreadable.
+/// The directory of the file that has this lesson's progress.
+fn progress_dir_of(script: &Script, course: &Course) -> io::Result<PathBuf> {
+    let is_shared = course.extends_built_in && BUILT_IN.lesson_of(&script.name).is_some();
+    progress_dir(if is_shared { &BUILT_IN } else { course })
+}
+
+/// The content of the file that has this lesson's progress; empty if it can't be read.
+pub fn saved_progress_of(script: &Script, course: &Course) -> CourseProgress {
+    let (saved, _) = load_or_warn(progress_dir_of(script, course));
+    saved
+}
+
+/// The saved progress, and a warning if a file is corrupt or unreadable.
 pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
-    match progress_dir(course).and_then(|dir| load_progress_and_warning(&dir)) {
+    let (mut saved, warning) = load_or_warn(progress_dir(course));
+    if !course.extends_built_in {
+        return (saved, warning);
+    }
+
+    let (mut shared, shared_warning) = load_or_warn(progress_dir(&BUILT_IN));
+    shared.lessons.retain(|name, _| course.lesson_of(name).is_some());
+    saved.lessons.extend(shared.lessons);
+    (saved, warning.or(shared_warning))
+}
+
+fn load_or_warn(dir: io::Result<PathBuf>) -> (CourseProgress, Option<String>) {
+    match dir.and_then(|dir| load_progress_and_warning(&dir)) {
         Ok(loaded) => loaded,
         Err(why) => {
             let warning = format!("your progress can't be read: {why}");
@@ -161,7 +210,8 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
     }
 
     match serde_json::from_slice::<CourseProgress>(&bytes) {
-        Ok(saved) => {
+        Ok(mut saved) => {
+            saved.migrate_left_at();
             let renamed = |(name, lesson): (String, LessonCompletion)| {
                 (replab_scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
             };
@@ -240,87 +290,22 @@ fn completion_from_script(script: &Script) -> LessonCompletion {
     }
 }
 
-/// How far the lesson on the screen has come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum Position {
-    /// In its first chapter, or in a lesson that can't be resumed.
-    #[default]
-    Beginning,
-    /// In the chapter of this name, with these results so far.
-    Chapter(String, Vec<SavedResult>),
-    End,
+/// A lesson file outside a course is resumed only as homework, because its author wants to see it from the start.
+fn can_be_resumed(script: &Script, course: &Course) -> bool {
+    course.lesson_of(&script.name).is_some() || script.is_student_copy || script.hand_in.is_some()
 }
 
-/// Saves the position of the lesson on the screen whenever that changes.
-#[derive(Debug, Default)]
-pub struct ProgressTracker {
-    saved: Position,
-    has_save_failed: bool,
-    /// Whether the drill that has ended has a cause that the learner hasn't met.
-    pub has_another_cause: bool,
-}
-
-impl ProgressTracker {
-    /// Saves the position if it has changed. Returns a warning for the user, if there is one.
-    pub fn record_position(&mut self, lab: &Shared, course: &Course) -> Option<String> {
-        let script = lab
-            .lesson()
-            .filter(|script| script.interactive && script.jump.is_none())?;
-        let position = match script.chapter_of(script.current_index()) {
-            _ if script.is_over() && script.results.len() == script.steps.len() => Position::End,
-            Some((2.., name)) if can_be_resumed(script, course) => {
-                Position::Chapter(name.to_owned(), script.results_to_save())
-            }
-            _ => Position::Beginning,
-        };
-        if position == self.saved {
-            return None;
-        }
-
-        self.saved = position;
-        let recorded = progress_dir(course).and_then(|dir| self.save(&dir, script, course));
-        self.has_save_failed = recorded.is_err();
-        recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
+/// The unfinished attempt that this play of a lesson can resume.
+pub fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> {
+    if !can_be_resumed(script, course) {
+        return None;
     }
 
-    /// Whether the lesson could be resumed if the learner quit now.
-    pub fn is_place_saved(&self) -> bool {
-        matches!(self.saved, Position::Chapter(..)) && !self.has_save_failed
-    }
-
-    fn save(&mut self, dir: &Path, script: &Script, course: &Course) -> io::Result<Option<String>> {
-        if script.drill.is_none() && course.lesson_of(&script.name).is_none() {
-            return Ok(None);
-        }
-
-        let name = key_of(script).to_owned();
-        let warning = change_progress(dir, |progress| {
-            progress.left_at.remove(&name);
-            progress.results_so_far.remove(&name);
-            match (&self.saved, &script.drill) {
-                (Position::Chapter(chapter, results), _) => {
-                    progress.left_at.insert(name.clone(), chapter.clone());
-                    progress.results_so_far.insert(name, results.clone());
-                }
-                (Position::End, Some(drill)) => {
-                    let met = progress.variants_met.entry(name).or_default();
-                    met.insert(drill.variant().to_owned());
-                    self.has_another_cause = !progress.seeds_of_new_variants(script).is_empty();
-                }
-                (Position::End | Position::Beginning, _) => {}
-            }
-        })?;
-
-        if self.saved == Position::End && counts_as_completed(script, course) {
-            record_completion(dir, script)?;
-        }
-        Ok(warning)
-    }
-}
-
-/// A drill draws another cause each time. In a hand-in, the questions that a jump passes would earn no points.
-pub fn can_be_resumed(script: &Script, course: &Course) -> bool {
-    course.lesson_of(&script.name).is_some() && script.drill.is_none() && script.hand_in.is_none()
+    let saved = saved_progress_of(script, course);
+    let mut bookmarks = saved.bookmarks_of(script, course).iter();
+    bookmarks
+        .find(|bookmark| bookmark.fits(script) && bookmark.has_work())
+        .cloned()
 }
 
 /// Only completed lessons of the course count: none that was aborted or had chapters skipped.
@@ -330,7 +315,7 @@ fn counts_as_completed(script: &Script, course: &Course) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::lessons::script::{Step, StepResult};
+    use replab_model::lessons::script::{HandIn, Step, StepResult};
 
     use super::*;
 
@@ -378,27 +363,25 @@ mod tests {
     }
 
     #[test]
-    fn results_are_added_to_an_older_file_and_removed_at_the_end() {
+    fn an_older_files_chapter_survives_a_students_bookmark() {
         let dir = tempfile::tempdir().unwrap();
         let older = r#"{"replab_progress": 1, "lessons": {}, "left_at": {"01-first-steps": "Idle"}}"#;
         fs::write(dir.path().join(FILE), older).unwrap();
         let mut script = script("01-first-steps");
-        script.learner.steps.entry(0).or_default().first_answer = Some(1);
-        let results = script.results_to_save();
+        script.hand_in = Some(HandIn {
+            name: "Ada".to_owned(),
+            fingerprint: String::new(),
+        });
 
-        let in_chapter = Position::Chapter("Idle".to_owned(), results.clone());
-        for (saved, expected) in [(in_chapter, results), (Position::End, Vec::new())] {
-            let mut tracker = ProgressTracker {
-                saved,
-                ..ProgressTracker::default()
-            };
-            let warning = tracker
-                .save(dir.path(), &script, &replab_scenario::course::BUILT_IN)
-                .unwrap();
-            assert_eq!(warning, None);
-
-            let (progress, _) = load_progress_and_warning(dir.path()).unwrap();
-            assert_eq!(progress.results_to_restore(&script), expected);
+        for bookmark in [Some(script.bookmark("first")), Some(script.bookmark("second")), None] {
+            change_progress(dir.path(), |saved| {
+                saved.set_bookmark(&script, &BUILT_IN, bookmark.clone());
+            })
+            .unwrap();
+            let (saved, _) = load_progress_and_warning(dir.path()).unwrap();
+            let (migrated, adas) = saved.bookmarks_of(&script, &BUILT_IN).split_first().unwrap();
+            assert_eq!(migrated.chapter.as_deref(), Some("Idle"));
+            assert_eq!(adas, bookmark.as_slice());
         }
     }
 

@@ -80,6 +80,8 @@ pub struct LabSession {
     started: Instant,
     /// When the last message arrived.
     last_message_at: Stamp,
+    /// The same by the wall clock.
+    last_message_time: jiff::Timestamp,
     workload_tx: mpsc::UnboundedSender<WorkloadRequest>,
     routings: mpsc::UnboundedSender<Routing>,
     /// Stops the heartbeat on the primary of each group.
@@ -140,6 +142,7 @@ impl LabSession {
             inbox,
             started: Instant::now(),
             last_message_at: Stamp(0),
+            last_message_time: jiff::Timestamp::now(),
             workload_tx,
             routings,
             heartbeats: BTreeMap::new(),
@@ -236,6 +239,12 @@ impl LabSession {
     fn time_of_next_message(&mut self) -> Stamp {
         let at = self.now();
         let gap_ms = at.ms_since(std::mem::replace(&mut self.last_message_at, at));
+        let time = jiff::Timestamp::now();
+        let wall_gap = time.duration_since(std::mem::replace(&mut self.last_message_time, time));
+        let slept_ms = u64::try_from(wall_gap.as_millis()).unwrap_or(0).saturating_sub(gap_ms);
+        if slept_ms >= STALL_THRESHOLD_MS {
+            self.record_and_apply_message(at, Msg::Slept(slept_ms));
+        }
         if gap_ms >= STALL_THRESHOLD_MS && self.lab.shared.stage == LabStage::Live {
             self.record_and_apply_message(at, Msg::Stalled(gap_ms));
         }

@@ -25,6 +25,7 @@ mod broadcast;
 mod events;
 mod identity;
 mod pair;
+pub(super) mod seat;
 mod server;
 
 /// The sharing state. Clones refer to the same classroom, so the address and access code persist across labs.
@@ -113,7 +114,7 @@ impl Classroom {
     /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the
     /// address now.
     pub fn sync_view(&self, view: &mut View) -> bool {
-        view.audience = self.class_status();
+        view.audience = self.class_status().map(ClassStatus::anonymous);
         let mut state = lock_ignoring_poison(&self.0);
         view.pair = state.pair.as_ref().map(PairReporter::status_text);
         if let Some((_, broadcast)) = &mut state.presenter {

@@ -1,16 +1,17 @@
 //! The event loops (keys, messages and frames) of the start menu, a running lab and a replay.
 
+use std::any::Any;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::SavedResult;
+use replab_model::cluster::messages::Msg;
 use replab_model::{Lab, LabStage, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
+use replab_scenario::course::Course;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{self, Intent, KeyInput, QuitMode, Seek};
 use replab_ui::next_lesson::NextLesson;
@@ -25,7 +26,7 @@ use self::idle::IdleTimer;
 use self::screen::Screen;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
-use crate::app::progress::{ProgressTracker, can_be_resumed, saved_progress_and_warning};
+use crate::app::progress::{ProgressTracker, bookmark_to_resume};
 use crate::app::session::{LabSession, Projector};
 use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
@@ -111,7 +112,6 @@ pub async fn show_lab_until_quit(
         screen,
         session,
         past: None,
-        earlier_results: Vec::new(),
     };
     let idle_mode = live.session.context.idle_mode.clone();
     let mut idle_timer = IdleTimer::new();
@@ -124,24 +124,21 @@ pub async fn show_lab_until_quit(
         None => NextLesson::default(),
     };
     // A class follows its own plan.
-    let mut chapter_to_resume = match live.session.lab.shared.lesson() {
-        Some(script) if mode.class.is_none() && can_be_resumed(script, &course) => {
-            let (saved, _) = saved_progress_and_warning(&course);
-            live.earlier_results = saved.results_to_restore(script);
-            saved.chapter_to_resume(script)
-        }
+    let mut bookmark_to_offer = match live.session.lab.shared.lesson() {
+        Some(script) if mode.class.is_none() => bookmark_to_resume(script, &course),
         _ => None,
     };
 
     loop {
-        if let Some(chapter) = chapter_to_resume.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
+        if let Some(bookmark) = bookmark_to_offer.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
             live.screen.view.windows.push(Box::new(ConfirmWindow {
-                question: Confirmation::Resume(chapter),
+                question: Confirmation::Resume(Box::new(bookmark)),
                 choice: 0,
             }));
         }
-        if let Some(warning) = progress.record_position(&live.session.lab.shared, &course) {
-            live.screen.view.show_toast(Tone::Warn, warning);
+        // The earlier bookmark stays until the learner has decided.
+        if bookmark_to_offer.is_none() && !live.is_offering_to_resume() {
+            live.save_progress(&mut progress, &course);
         }
         live.screen.view.is_place_saved = progress.is_place_saved();
 
@@ -194,11 +191,28 @@ struct LiveScreen<'a> {
     session: &'a mut LabSession,
     /// The position in the lab's recording, while the screen shows the past.
     past: Option<Playhead>,
-    /// The results that the learner gets back if they resume the lesson.
-    earlier_results: Vec<SavedResult>,
 }
 
 impl LiveScreen<'_> {
+    fn is_offering_to_resume(&self) -> bool {
+        // The question whether to quit may lie on top of it.
+        let windows = self.screen.view.windows.iter();
+        let mut questions = windows.filter_map(|window| (&**window as &dyn Any).downcast_ref::<ConfirmWindow>());
+        questions.any(|window| matches!(window.question, Confirmation::Resume(_)))
+    }
+
+    fn save_progress(&mut self, progress: &mut ProgressTracker, course: &Course) {
+        // After a crash, a hand-in must show every result that the progress file has.
+        let flush_recording = || {
+            if let Some(recorder) = &mut self.session.recorder {
+                recorder.flush();
+            }
+        };
+        if let Some(warning) = progress.record_position(&self.session.lab.shared, course, flush_recording) {
+            self.screen.view.show_toast(Tone::Warn, warning);
+        }
+    }
+
     fn draw(&mut self) -> Result<()> {
         let view = &mut self.screen.view;
         if self.session.classroom.sync_view(view) && view.top_window::<ShareWindow>().is_none() {
@@ -224,11 +238,7 @@ impl LiveScreen<'_> {
         let lab = self.past.as_ref().map_or(&self.session.lab, Playhead::lab);
         match self.screen.handle_key(lab, input)? {
             Some(Intent::Command(command)) => _ = self.session.submit(command, CommandOrigin::User),
-            Some(Intent::Play(key @ Playback::Resume(_))) => {
-                let results = std::mem::take(&mut self.earlier_results);
-                self.session.handle_message(Msg::EarlierResults(results));
-                self.session.handle_message(Msg::Play(key));
-            }
+            Some(Intent::Resume(bookmark)) => self.session.handle_message(Msg::Resume(bookmark)),
             Some(Intent::Play(key)) => self.session.handle_message(Msg::Play(key)),
             Some(Intent::Past) => self.apply_playback_control(None),
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),

@@ -163,7 +163,14 @@ pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
 /// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass
 /// them, but its help shows only those that affect it.
 pub fn build_clap_command() -> Command {
-    let mut root = Cli::command();
+    let mut root = Cli::command().mut_args(|arg| {
+        // Compose and CI systems pass a variable that isn't set as an empty one.
+        let is_empty = arg
+            .get_env()
+            .and_then(std::env::var_os)
+            .is_some_and(|value| value.is_empty());
+        if is_empty { arg.env(None) } else { arg }
+    });
     let globals: Vec<Arg> = root.get_arguments().cloned().collect();
     let mut overview = String::new();
     for (heading, subcommands) in SECTIONS {

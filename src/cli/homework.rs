@@ -44,7 +44,7 @@ pub struct GradeArgs {
     /// Your lesson files. The built-in lessons are known without this.
     #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
     pub lessons: Vec<String>,
-    /// Which of a student's hand-ins for one lesson counts.
+    /// Which of a student's attempts at one lesson counts.
     #[arg(long, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
     pub attempt: AttemptRule,
     /// Write the results: .csv, .json or .html; repeatable.
@@ -53,6 +53,12 @@ pub struct GradeArgs {
     /// Separate the CSV's columns by semicolons, for spreadsheets in languages with a decimal comma.
     #[arg(long)]
     pub semicolons: bool,
+    /// Write the points that were earned on time, as a CSV file for the gradebook of Moodle or Canvas.
+    #[arg(long, value_name = "FILE", value_parser = parse_writable_path)]
+    pub gradebook: Option<PathBuf>,
+    /// Leave out the seats of a hosted class that have these login names, separated by commas.
+    #[arg(long, value_name = "LOGINS", value_delimiter = ',')]
+    pub exclude: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +66,7 @@ pub enum GradesFormat {
     Csv,
     Json,
     Html,
+    Gradebook,
 }
 
 fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {

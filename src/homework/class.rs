@@ -1,58 +1,31 @@
 //! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use replab_model::vocabulary::text::{clip_chars, count_with_noun, joined};
+use replab_model::lessons::script::Drill;
+use replab_model::vocabulary::text::{clip_chars, joined};
 use replab_report::learner::QuestionReport;
-use serde::Serialize;
+use replab_scenario::course::DueDate;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::submitter::{Submitter, is_placeholder_name};
 use crate::{
-    Flag, FlagKind, GradedHandIn, Grades, LessonResults, QuestionResults, ReplayedHandIn, SkippedFile, Student,
-    TeacherLesson, students,
+    Assignment, Flag, FlagKind, GradedHandIn, Grades, GradingRules, LessonResults, QuestionResults, ReplayedHandIn,
+    SkippedFile, Student, TeacherLesson, attempts, login_of_seat, students,
 };
 
 /// A flag names at most so many other files.
 const NAMED_FILES: usize = 3;
 
-/// Which of a student's hand-ins for one lesson counts. Those with a damaged file or a changed lesson count only if
-/// there is no other, except with [`Self::Highest`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AttemptRule {
-    /// The one that was started first.
-    First,
-    /// The one that was started last.
-    #[default]
-    Last,
-    /// The one with the most points; of several, the first.
-    Best,
-    /// The same, even if its file is damaged or its lesson was changed.
-    Highest,
-}
-
-impl AttemptRule {
-    fn word(self) -> &'static str {
-        match self {
-            Self::First => "first",
-            Self::Last => "last",
-            Self::Best => "best",
-            Self::Highest => "highest",
-        }
-    }
-}
-
 /// One file's result, before it is compared with the others.
 #[derive(Clone, Debug, Default)]
 pub struct GradedFile {
     /// The name that was typed.
-    pub(super) student: String,
+    pub student: String,
     pub(super) submitter: Option<Submitter>,
     started: Option<jiff::Timestamp>,
     identity: Vec<u8>,
-    pub(super) result: GradedHandIn,
+    pub result: GradedHandIn,
 }
 
 impl GradedFile {
@@ -69,7 +42,7 @@ impl GradedFile {
         };
 
         let mut flags = Vec::new();
-        let mut flag = |kind, why| flags.push(Flag { kind, why });
+        let mut flag = |kind, why: String| flags.push(Flag::new(kind, why));
         if submitter.is_none() && is_placeholder_name(&student) {
             flag(
                 FlagKind::NoName,
@@ -93,15 +66,21 @@ impl GradedFile {
             );
         }
 
-        let result = GradedHandIn {
+        let mut result = GradedHandIn {
             file,
             lesson: lesson.map(|lesson| lesson.name.clone()),
             started: played.started.map(|at| at.to_string()).unwrap_or_default(),
             replab: played.version.clone(),
             counts: false,
             flags,
+            points_on_time: learner.as_ref().map_or(0, |learner| learner.points),
             learner,
+            part: played.part.clone(),
         };
+        // A seat writes each result at once, and no upload can have cut its file off.
+        if played.is_unclosed && login_of_seat(&result.file).is_some() {
+            result.excuse_damage();
+        }
 
         Self {
             student,
@@ -112,18 +91,38 @@ impl GradedFile {
         }
     }
 
+    /// Counts the points at the due date, and checks the seed.
+    pub fn apply_assignment(&mut self, assignment: &Assignment, mut played: ReplayedHandIn, lesson: &TeacherLesson) {
+        if let Some(due) = &assignment.due {
+            played.forget_results_after(due.timestamp());
+            let (on_time, _) = lesson.evaluate(&played);
+            self.result.points_on_time = on_time.points;
+        }
+
+        if let (Some(seed), Some(drill)) = (assignment.seed, &played.script.drill) {
+            let variant_of = |seed| Drill::index_for_seed(seed, drill.variants.len());
+            if variant_of(seed) != variant_of(drill.seed) {
+                let why = format!("it was played with seed {}, but the course has {seed}", drill.seed);
+                self.add_flag(FlagKind::OtherSeed, why);
+            }
+        }
+    }
+
     /// Flags a hand-in of a built-in lesson that the teacher didn't name.
     pub fn flag_as_unassigned(&mut self, lesson: &TeacherLesson) {
         let why = format!(
-            "{} adds {} to everybody's maximum. If you assigned it, name it with --lesson; otherwise remove this file",
-            lesson.name,
-            count_with_noun(lesson.max_points().into(), "point")
+            "{} doesn't count towards the total. If you assigned it, name it with --lesson or in the course",
+            lesson.name
         );
-        self.add_flag(FlagKind::UnassignedLesson, why);
+        self.result.flags.push(Flag {
+            // A seat hands in whatever is played, but a student who uploads a file expects it to count.
+            needs_attention: login_of_seat(&self.result.file).is_none(),
+            ..Flag::new(FlagKind::UnassignedLesson, why)
+        });
     }
 
     pub(super) fn add_flag(&mut self, kind: FlagKind, why: impl Into<String>) {
-        self.result.flags.push(Flag { kind, why: why.into() });
+        self.result.flags.push(Flag::new(kind, why));
     }
 
     pub(super) fn has_flag(&self, kind: FlagKind) -> bool {
@@ -149,7 +148,7 @@ impl Grades {
         lessons: &[&TeacherLesson],
         mut files: Vec<GradedFile>,
         skipped: Vec<SkippedFile>,
-        attempt: AttemptRule,
+        rules: &GradingRules,
     ) -> Self {
         files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
         flag_identical_recordings(&mut files);
@@ -157,30 +156,51 @@ impl Grades {
             flag_other_editions(&mut files, lesson);
         }
 
-        let mut students = students::collect(files, &skipped);
-        for student in &mut students {
-            for lesson in lessons {
-                student.points += choose_attempt(student, &lesson.name, attempt);
-            }
-        }
-
-        let results = |lesson: &&TeacherLesson| LessonResults {
-            lesson: lesson.name.clone(),
-            title: lesson.scenario.script.title.clone(),
-            fingerprint: lesson.fingerprint.clone(),
-            max_points: lesson.max_points(),
-            questions: question_results(&students, &lesson.name),
-        };
-        let lessons: Vec<LessonResults> = lessons.iter().map(results).collect();
-        let max_points = lessons.iter().map(|lesson| lesson.max_points).sum();
+        let mut students = students::collect(files, &skipped, &rules.enrolled);
+        let lessons: Vec<LessonResults> = lessons
+            .iter()
+            .map(|lesson| score_lesson(lesson, &mut students, rules))
+            .collect();
+        let assigned = lessons.iter().filter(|lesson| lesson.assigned);
         Self {
             replab_grades: 1,
-            attempt,
-            max_points,
+            attempt: rules.attempt,
+            max_points: lessons.iter().map(|lesson| lesson.max_points).sum(),
+            max_points_assigned: assigned.map(|lesson| lesson.max_points).sum(),
             lessons,
             students,
             skipped,
         }
+    }
+}
+
+/// Adds a lesson's points to each student, and returns its column.
+fn score_lesson(lesson: &TeacherLesson, students: &mut [Student], rules: &GradingRules) -> LessonResults {
+    let assignment = rules.assignments.get(&lesson.name);
+    let assigned = assignment.is_some() || rules.assignments.is_empty();
+    let due = assignment.and_then(|terms| terms.due.as_ref()).map(DueDate::timestamp);
+
+    for student in students.iter_mut() {
+        let Some(score) = attempts::score(student, &lesson.name, due, rules.attempt) else {
+            continue;
+        };
+        student.points += student.result_for(&lesson.name).map_or(0, GradedHandIn::points);
+        if assigned {
+            student.points_on_time += score.points_on_time;
+            student.points_late += score.points_late;
+        }
+        student.scores.push(score);
+    }
+
+    LessonResults {
+        lesson: lesson.name.clone(),
+        title: lesson.scenario.script.title.clone(),
+        fingerprint: lesson.fingerprint.clone(),
+        max_points: lesson.max_points(),
+        assigned,
+        part: assignment.and_then(|terms| terms.part.clone()),
+        due: due.map(|due| due.to_string()),
+        questions: question_results(students, &lesson.name),
     }
 }
 
@@ -217,57 +237,9 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
                 why += &format!(" and {} more", group.len() - 1 - NAMED_FILES);
             }
 
-            files[*at].result.flags.push(Flag {
-                kind: FlagKind::IdenticalRecordings,
-                why,
-            });
+            files[*at].add_flag(FlagKind::IdenticalRecordings, why);
         }
     }
-}
-
-/// Marks the hand-in that counts for a lesson, and returns its points.
-fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32 {
-    let points = |hand_in: &GradedHandIn| hand_in.learner.as_ref().map_or(0, |learner| learner.points);
-    let is_intact = |hand_in: &GradedHandIn| {
-        !hand_in
-            .flags
-            .iter()
-            .any(|flag| matches!(flag.kind, FlagKind::DamagedFile | FlagKind::ChangedLesson))
-    };
-
-    let attempts: Vec<&mut GradedHandIn> = student
-        .hand_ins
-        .iter_mut()
-        .filter(|hand_in| hand_in.lesson.as_deref() == Some(lesson))
-        .collect();
-    let all_points: Vec<u32> = attempts.iter().map(|hand_in| points(hand_in)).collect();
-
-    let chosen = attempts.into_iter().enumerate().max_by_key(|(number, hand_in)| {
-        let rank = match rule {
-            AttemptRule::First => 0,
-            AttemptRule::Last => *number,
-            AttemptRule::Best | AttemptRule::Highest => all_points[*number] as usize,
-        };
-        let is_preferred = rule == AttemptRule::Highest || is_intact(hand_in);
-        (is_preferred, rank, Reverse(*number))
-    });
-    let Some((number, chosen)) = chosen else { return 0 };
-    chosen.counts = true;
-
-    if all_points.len() > 1 {
-        let all = joined(&all_points, ", ");
-        let rule = rule.word();
-        let why = format!(
-            "their points are {all}; attempt {} counts (--attempt {rule})",
-            number + 1
-        );
-        chosen.flags.push(Flag {
-            kind: FlagKind::SeveralAttempts,
-            why,
-        });
-    }
-
-    all_points[number]
 }
 
 fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> {

@@ -4,6 +4,8 @@
 //! A hand-in is the recording of a lesson whose first message has the student's name. The JSON form of [`Grades`] is in
 //! docs/report-format.md.
 
+mod assignment;
+mod attempts;
 mod class;
 mod lesson;
 mod pairing;
@@ -12,12 +14,14 @@ mod replay;
 mod students;
 mod submitter;
 
-pub use class::{AttemptRule, GradedFile};
+pub use assignment::{Assignment, GradingRules};
+pub use attempts::AttemptRule;
+pub use class::GradedFile;
 pub use lesson::TeacherLesson;
 use replab_report::learner::LearnerReport;
-pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
+pub use replay::{AttemptPart, MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
 use serde::Serialize;
-pub use submitter::is_placeholder_name;
+pub use submitter::{is_placeholder_name, login_of_seat};
 
 /// The results of a class.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -28,6 +32,8 @@ pub struct Grades {
     pub attempt: AttemptRule,
     /// The sum over the lessons.
     pub max_points: u32,
+    /// The sum over the assigned lessons.
+    pub max_points_assigned: u32,
     pub lessons: Vec<LessonResults>,
     /// In the order of their names.
     pub students: Vec<Student>,
@@ -42,6 +48,12 @@ pub struct LessonResults {
     pub title: String,
     pub fingerprint: String,
     pub max_points: u32,
+    /// Whether it counts towards [`Student::points_on_time`].
+    pub assigned: bool,
+    /// The title of its part, if a course assigns it.
+    pub part: Option<String>,
+    /// In RFC 3339.
+    pub due: Option<String>,
     /// The questions that were answered, the one with the highest share of wrong answers first.
     pub questions: Vec<QuestionResults>,
 }
@@ -56,7 +68,20 @@ pub struct QuestionResults {
     pub common_wrong_answer: Option<String>,
 }
 
+/// A student's result in a lesson, over all attempts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LessonScore {
+    /// [`LessonResults::lesson`].
+    pub lesson: String,
+    /// The points that were earned by the due date; without one, all.
+    pub points_on_time: u32,
+    /// What later work would add.
+    pub points_late: u32,
+    /// Whether any attempt reached the end.
+    pub finished: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Student {
     /// What they typed after `--name`, in their first hand-in. Without a hand-in it is the platform's name.
     pub name: String,
@@ -66,6 +91,12 @@ pub struct Student {
     pub platform_id: Option<String>,
     /// The sum over the hand-ins that count.
     pub points: u32,
+    /// The points that were earned in the assigned lessons by their due dates.
+    pub points_on_time: u32,
+    /// What later work on them would add.
+    pub points_late: u32,
+    /// One for each lesson that has a hand-in.
+    pub scores: Vec<LessonScore>,
     /// Oldest first.
     pub hand_ins: Vec<GradedHandIn>,
     /// What they uploaded in assignments for which they have no hand-in.
@@ -106,6 +137,11 @@ impl Student {
         }
     }
 
+    /// None without a hand-in for this lesson.
+    pub fn score_in(&self, lesson: &str) -> Option<&LessonScore> {
+        self.scores.iter().find(|score| score.lesson == lesson)
+    }
+
     /// The hand-in that counts for a lesson.
     pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
         self.hand_ins
@@ -128,13 +164,44 @@ pub struct GradedHandIn {
     pub flags: Vec<Flag>,
     /// By the teacher's lesson; None if that is unknown.
     pub learner: Option<LearnerReport>,
+    /// The points that it had at the due date; without one, all.
+    pub points_on_time: u32,
+    #[serde(skip)]
+    part: AttemptPart,
 }
 
-/// Something that the teacher should look at.
+impl GradedHandIn {
+    pub fn points(&self) -> u32 {
+        self.learner.as_ref().map_or(0, |learner| learner.points)
+    }
+
+    /// Notes that the file's damage, if it has any, has cost no result.
+    fn excuse_damage(&mut self) {
+        for flag in &mut self.flags {
+            if flag.kind == FlagKind::DamagedFile {
+                flag.needs_attention = false;
+            }
+        }
+    }
+}
+
+/// Something unusual about a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Flag {
     pub kind: FlagKind,
     pub why: String,
+    /// Whether the grade may be wrong or unfair unless the teacher acts.
+    pub needs_attention: bool,
+}
+
+impl Flag {
+    fn new(kind: FlagKind, why: impl Into<String>) -> Self {
+        Self {
+            kind,
+            why: why.into(),
+            needs_attention: true,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -151,6 +218,8 @@ pub enum FlagKind {
     NoHandIn,
     UnassignedLesson,
     OtherEdition,
+    OtherSeed,
+    UnconfirmedResults,
 }
 
 impl FlagKind {
@@ -167,6 +236,8 @@ impl FlagKind {
             Self::NoHandIn => "no hand-in",
             Self::UnassignedLesson => "unassigned lesson",
             Self::OtherEdition => "other edition",
+            Self::OtherSeed => "other seed",
+            Self::UnconfirmedResults => "unconfirmed results",
         }
     }
 }

@@ -6,43 +6,64 @@ use replab_model::cluster::journal::Tone;
 use replab_model::lessons::script::Solver;
 use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined};
 use replab_report::html;
-use replab_report::learner::format_time;
+use replab_report::learner::{LearnerReport, format_time};
 use replab_report::markup::Markup;
 use replab_report::sections::{ReportDocument, ReportRow, section};
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::{Flag, GradedHandIn, Grades, LessonResults, QuestionResults, Student};
+use crate::{Flag, GradedHandIn, Grades, LessonResults, LessonScore, QuestionResults, Student};
+
+mod csv;
+
+pub use csv::{render_csv, render_gradebook};
 
 /// The terminal lists so many of the files that are plainly no hand-ins.
 const LISTED_STRAY_FILES: usize = 5;
 
+/// The assigned lessons, and the others that somebody has played.
+fn shown_lessons(grades: &Grades) -> impl Iterator<Item = &LessonResults> {
+    let was_played = |lesson: &str| grades.students.iter().any(|student| student.score_in(lesson).is_some());
+    grades
+        .lessons
+        .iter()
+        .filter(move |lesson| lesson.assigned || was_played(&lesson.lesson))
+}
+
 fn table_head(grades: &Grades) -> Vec<String> {
-    let lessons = grades.lessons.iter().map(|lesson| lesson.lesson.clone());
-    once("Student".to_owned())
+    let lessons = shown_lessons(grades).map(|lesson| {
+        let remark = if lesson.assigned { "" } else { " (not assigned)" };
+        format!("{}{remark}", lesson.lesson)
+    });
+    ["Student", "Total"]
+        .map(str::to_owned)
+        .into_iter()
         .chain(lessons)
-        .chain(["Total".to_owned()])
         .collect()
 }
 
 fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
-    let cells = grades
-        .lessons
-        .iter()
-        .map(|lesson| result_cell(student.result_for(&lesson.lesson)));
-    let mark = if flags(student).next().is_some() { " !" } else { "" };
-    once(student.label())
-        .chain(cells)
-        .chain([format!("{}/{}{mark}", student.points, grades.max_points)])
-        .collect()
+    let mut total = format!("{}/{}", student.points_on_time, grades.max_points_assigned);
+    if student.points_late > 0 {
+        total += &format!(" (+{} late)", student.points_late);
+    }
+    if urgent_flags(student).next().is_some() {
+        total += " !";
+    }
+
+    let cell = |lesson: &LessonResults| {
+        let learner = student.result_for(&lesson.lesson)?.learner.as_ref()?;
+        Some(result_cell(student.score_in(&lesson.lesson)?, learner))
+    };
+    let cells = shown_lessons(grades).map(|lesson| cell(lesson).unwrap_or_else(|| "-".to_owned()));
+    [student.label(), total].into_iter().chain(cells).collect()
 }
 
-/// "1/3 (2 hints, 1 task by the lab)".
-fn result_cell(result: Option<&GradedHandIn>) -> String {
-    let Some(learner) = result.and_then(|result| result.learner.as_ref()) else {
-        return "-".to_owned();
-    };
-
+/// "1/3 (+1 late, 2 hints, 1 task by the lab)".
+fn result_cell(score: &LessonScore, learner: &LearnerReport) -> String {
     let mut notes = Vec::new();
+    if score.points_late > 0 {
+        notes.push(format!("+{} late", score.points_late));
+    }
     if learner.hints > 0 {
         notes.push(count_with_noun(learner.hints as u64, "hint"));
     }
@@ -57,11 +78,11 @@ fn result_cell(result: Option<&GradedHandIn>) -> String {
         notes.push(format!("{} given up", count_with_noun(given_up as u64, "task")));
     }
 
-    if !learner.finished {
+    if !score.finished {
         notes.push("not finished".to_owned());
     }
 
-    let points = format!("{}/{}", learner.points, learner.max_points);
+    let points = format!("{}/{}", score.points_on_time, learner.max_points);
     if notes.is_empty() {
         points
     } else {
@@ -88,6 +109,11 @@ fn flags(student: &Student) -> impl Iterator<Item = (&str, &Flag)> {
     files(student).flat_map(|(file, flags)| flags.iter().map(move |flag| (file, flag)))
 }
 
+/// The flags that need the teacher's attention.
+fn urgent_flags(student: &Student) -> impl Iterator<Item = (&str, &Flag)> {
+    flags(student).filter(|(_, flag)| flag.needs_attention)
+}
+
 fn questions(grades: &Grades) -> impl Iterator<Item = (&LessonResults, &QuestionResults)> {
     grades
         .lessons
@@ -109,7 +135,7 @@ fn summary(grades: &Grades) -> String {
             .students
             .iter()
             .flat_map(files)
-            .filter(|(_, flags)| !flags.is_empty())
+            .filter(|(_, flags)| flags.iter().any(|flag| flag.needs_attention))
             .count(),
         count_with_noun(grades.skipped.len() as u64, "file")
     )
@@ -172,7 +198,7 @@ fn mostly_wrong_question_lines(grades: &Grades) -> Vec<String> {
 fn flag_lines(grades: &Grades) -> Vec<String> {
     let mut lines = Vec::new();
     for student in &grades.students {
-        for (file, flag) in flags(student) {
+        for (file, flag) in urgent_flags(student) {
             lines.push(format!(
                 "{}, {}: {}: {}",
                 student.label(),
@@ -198,97 +224,17 @@ fn skipped_file_lines(grades: &Grades) -> Vec<String> {
     lines
 }
 
-/// One row for each student, as RFC 4180 has it. Excel needs the byte order mark to read UTF-8, and would take "2/3"
-/// for a date.
-pub fn render_csv(grades: &Grades, separator: char) -> String {
-    let rows = once(csv_head(grades)).chain(grades.students.iter().map(|student| csv_row(grades, student)));
-
-    let mut text = "\u{feff}".to_owned();
-    for cells in rows {
-        text += &cells.join(&separator.to_string());
-        text += "\r\n";
-    }
-    text
-}
-
-fn csv_head(grades: &Grades) -> Vec<String> {
-    let mut names = vec!["Student".to_owned()];
-    for LessonResults { lesson, max_points, .. } in &grades.lessons {
-        let points = format!("points (of {max_points})");
-        for column in [points.as_str(), "hints", "tasks by the lab", "finished"] {
-            names.push(format!("{lesson}: {column}"));
-        }
-    }
-
-    names.push(format!("Total (of {})", grades.max_points));
-    names.extend(["Flags", "Files", "Platform name", "Platform ID"].map(str::to_owned));
-    names.iter().map(|name| csv_text(name)).collect()
-}
-
-fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
-    let mut cells = vec![csv_text(&student.name)];
-    for lesson in &grades.lessons {
-        let learner = student
-            .result_for(&lesson.lesson)
-            .and_then(|hand_in| hand_in.learner.as_ref());
-        let results = learner.map(|learner| {
-            let finished = if learner.finished { "yes" } else { "no" };
-            [
-                learner.points.to_string(),
-                learner.hints.to_string(),
-                learner.count_tasks_solved_by(Solver::Lab).to_string(),
-                finished.to_owned(),
-            ]
-        });
-        // Without a hand-in, the lesson's four cells are empty.
-        cells.extend(results.unwrap_or_default());
-    }
-
-    let flagged = joined(flags(student).map(|(_, flag)| flag.kind.label()), " | ");
-    let files = joined(files(student).map(|(file, _)| file), " | ");
-    cells.extend([
-        student.points.to_string(),
-        csv_text(&flagged),
-        csv_text(&files),
-        csv_text(student.platform_name.as_deref().unwrap_or_default()),
-        csv_text(student.platform_id.as_deref().unwrap_or_default()),
-    ]);
-    cells
-}
-
-/// A quoted cell that a spreadsheet takes as text: an apostrophe precedes what would be a formula, a date, or a number
-/// that loses digits. A spreadsheet that expects the other separator splits the cell there, so each part is guarded.
-fn csv_text(text: &str) -> String {
-    let text = escape_control_chars(text);
-    let is_plain_number = text.len() <= 11 && !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
-    let is_numeric = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(char::is_alphabetic);
-    let guarded = text.split_inclusive([',', ';']).map(|part| {
-        let is_formula = part
-            .trim_start_matches([' ', '"'])
-            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        format!("{}{part}", if is_formula { "'" } else { "" })
-    });
-    let prefix = if is_numeric && !is_plain_number { "'" } else { "" };
-    format!("\"{prefix}{}\"", guarded.collect::<String>().replace('"', "\"\""))
-}
-
 /// A self-contained page: the table, all questions, the flags, and what each student did.
 pub fn render_html(grades: &Grades) -> String {
-    let is_flagged = |student: &Student| flags(student).next().is_some();
+    let is_flagged = |student: &Student| urgent_flags(student).next().is_some();
     let needs_attention =
         grades.students.iter().any(is_flagged) || grades.skipped.iter().any(|file| file.needs_attention);
     let tone = |is_marked: bool| if is_marked { Tone::Warn } else { Tone::Plain };
-    let describe = |lesson: &LessonResults| {
-        format!(
-            "{}: {} (fingerprint {})",
-            lesson.lesson, lesson.title, lesson.fingerprint
-        )
-    };
     let sheet = ReportDocument {
         title: "Grades".to_owned(),
         learner: None,
         verdict: (tone(needs_attention), summary(grades)),
-        findings: grades.lessons.iter().map(describe).collect(),
+        findings: Vec::new(),
         sections: Vec::new(),
     };
     let mut page = html::start_page(&sheet, "");
@@ -313,7 +259,7 @@ pub fn render_html(grades: &Grades) -> String {
     let mut flagged = Vec::new();
     for student in &grades.students {
         let label = student.label();
-        for (file, flag) in flags(student) {
+        for (file, flag) in urgent_flags(student) {
             let cells = [label.as_str(), file, flag.kind.label(), flag.why.as_str()];
             flagged.push(ReportRow::new(Tone::Warn, cells));
         }
@@ -324,15 +270,24 @@ pub fn render_html(grades: &Grades) -> String {
         .iter()
         .map(|file| ReportRow::new(tone(file.needs_attention), [&file.file, &file.why]));
 
+    let lessons = shown_lessons(grades).map(|lesson| {
+        let due = lesson.due.as_deref().unwrap_or("-");
+        ReportRow::new(
+            Tone::Plain,
+            [lesson.lesson.as_str(), &lesson.title, due, &lesson.fingerprint],
+        )
+    });
+
     let sections = [
         table,
+        section("Flags (!)", &["Student", "File", "Flag", "Why"], flagged.into_iter()),
         section(
             "Questions",
             &["Lesson", "Question", "Wrong", "Most common wrong answer"],
             questions,
         ),
-        section("Flags (!)", &["Student", "File", "Flag", "Why"], flagged.into_iter()),
         section("Not graded", &["File", "Why"], skipped),
+        section("Lessons", &["Lesson", "Title", "Due (UTC)", "Fingerprint"], lessons),
     ];
     for section in sections.iter().filter(|section| !section.rows.is_empty()) {
         html::write_section_table(&mut page, section);
@@ -352,12 +307,18 @@ fn write_hand_in(page: &mut Markup, student: &str, hand_in: &GradedHandIn) {
     let Some(lesson) = &hand_in.lesson else { return };
     let Some(learner) = &hand_in.learner else { return };
 
-    let note = if hand_in.counts {
-        ""
-    } else {
-        "; this attempt doesn't count"
+    let score = LessonScore {
+        lesson: lesson.clone(),
+        points_on_time: hand_in.points_on_time,
+        points_late: learner.points.saturating_sub(hand_in.points_on_time),
+        finished: learner.finished,
     };
-    let summary = format!("{student}, {lesson}: {}{note}", result_cell(Some(hand_in)));
+    let note = if hand_in.part.carried.is_some() {
+        "; resumed"
+    } else {
+        ""
+    };
+    let summary = format!("{student}, {lesson}: {}{note}", result_cell(&score, learner));
     page.open("details", &[]).text_element("summary", &[], &summary);
 
     let origin = format!(
@@ -367,6 +328,9 @@ fn write_hand_in(page: &mut Markup, student: &str, hand_in: &GradedHandIn) {
         format_time(learner.ms)
     );
     page.text_element("p", &[], &origin);
+    for flag in &hand_in.flags {
+        page.text_element("p", &[], &format!("{}: {}", flag.kind.label(), flag.why));
+    }
     for section in learner.sections() {
         html::write_section_table(page, &section);
     }

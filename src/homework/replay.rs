@@ -1,8 +1,10 @@
 //! Replays a hand-in's messages. The effects that `update` asks for are dropped.
 
+use std::collections::BTreeMap;
+
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{HandIn, Script};
+use replab_model::lessons::script::{HandIn, Script, StepRecord};
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars, update};
 use replab_recording::bounded::{self, ReadError};
@@ -40,6 +42,44 @@ pub struct ReplayedHandIn {
     pub identity: Vec<u8>,
     /// Why it could not be replayed to its end.
     pub damage: Option<String>,
+    /// Whether the only damage is that its lab didn't close it.
+    pub is_unclosed: bool,
+    pub part: AttemptPart,
+    /// When the points of each step were decided, including the time for which the machine had slept.
+    decided_at: BTreeMap<usize, Stamp>,
+}
+
+impl ReplayedHandIn {
+    /// Forgets the results that came after this moment, and all of them if the lab's start is unknown.
+    pub(super) fn forget_results_after(&mut self, due: jiff::Timestamp) {
+        let is_on_time = |at: &Stamp| {
+            self.started
+                .is_some_and(|started| i128::from(at.0) <= due.duration_since(started).as_micros())
+        };
+        self.script
+            .learner
+            .steps
+            .retain(|step, _| self.decided_at.get(step).is_some_and(is_on_time));
+    }
+}
+
+/// What decides the points of each step, by its index.
+type Outcomes = Vec<(usize, StepRecord)>;
+
+fn outcomes(records: impl IntoIterator<Item = (usize, StepRecord)>) -> Outcomes {
+    let decided = records.into_iter().filter(|(_, record)| record.has_outcome());
+    decided.map(|(step, record)| (step, record.outcome())).collect()
+}
+
+/// What links a hand-in to the others of its attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AttemptPart {
+    /// The ID of the lab in which the attempt began.
+    pub first_lab: String,
+    /// The results with which the lesson was resumed; None if it wasn't.
+    pub carried: Option<Outcomes>,
+    /// The results at the end.
+    pub outcomes: Outcomes,
 }
 
 /// Why the replay refuses a message that could be read.
@@ -68,10 +108,7 @@ pub fn replay_hand_in(bytes: &[u8], is_overdue: impl Fn() -> bool) -> Option<Res
 
     match bounded::read_messages(bytes, visit) {
         Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
-        Ok((header, error)) => {
-            let damage = error.map(|error| error.to_string());
-            Some(replay.finish(&header, damage))
-        }
+        Ok((header, error)) => Some(replay.finish(&header, error)),
         Err(RecordingError::Foreign) => None,
         Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
     }
@@ -83,6 +120,9 @@ struct Replay {
     writer: WriterPlan,
     messages: usize,
     identity: Sha256,
+    slept_us: u64,
+    carried: Option<Outcomes>,
+    decided_at: BTreeMap<usize, Stamp>,
 }
 
 impl Replay {
@@ -98,8 +138,27 @@ impl Replay {
             }
         };
 
+        if let Msg::Slept(ms) = msg {
+            self.slept_us = self.slept_us.saturating_add(ms.saturating_mul(1_000));
+        }
+        if let Msg::Resume(bookmark) = &msg {
+            let records = bookmark.results.iter().map(|saved| (saved.step, saved.record));
+            if self.carried.replace(outcomes(records)).is_some() {
+                return Err(ReplayError::OutOfOrder);
+            }
+        }
+
         self.messages += 1;
         update(&mut self.lab, at, msg);
+        if let Some(script) = self.lab.shared.lesson() {
+            for (step, record) in &script.learner.steps {
+                if record.has_outcome() {
+                    self.decided_at
+                        .entry(*step)
+                        .or_insert(Stamp(at.0.saturating_add(self.slept_us)));
+                }
+            }
+        }
         Ok(())
     }
 
@@ -128,7 +187,8 @@ impl Replay {
         Ok(config)
     }
 
-    fn finish(self, header: &Header, damage: Option<String>) -> Result<ReplayedHandIn, String> {
+    fn finish(self, header: &Header, error: Option<ReadError<ReplayError>>) -> Result<ReplayedHandIn, String> {
+        let damage = error.as_ref().map(ToString::to_string);
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
         let Some((mut hand_in, mut script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
@@ -139,6 +199,11 @@ impl Replay {
         };
 
         hand_in.name = normalize_name(&hand_in.name);
+        let part = AttemptPart {
+            first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
+            carried: self.carried,
+            outcomes: outcomes(script.learner.steps.clone()),
+        };
         script.restore_order_of_causes();
 
         let major_digits = shared.postgres.split(|c: char| !c.is_ascii_digit()).next();
@@ -155,6 +220,9 @@ impl Replay {
             now: shared.now,
             identity: self.identity.finalize().to_vec(),
             damage,
+            is_unclosed: matches!(error, Some(ReadError::NoEnd)),
+            part,
+            decided_at: self.decided_at,
         })
     }
 }

@@ -19,7 +19,7 @@ struct Upload<'a> {
 }
 
 /// The students of these files, still without points. Their hand-ins keep their order.
-pub(super) fn collect(mut files: Vec<GradedFile>, skipped: &[SkippedFile]) -> Vec<Student> {
+pub(super) fn collect(mut files: Vec<GradedFile>, skipped: &[SkippedFile], enrolled: &[String]) -> Vec<Student> {
     flag_same_names(&mut files);
     files.extend(uploads_without_hand_in(&files, skipped));
 
@@ -31,7 +31,23 @@ pub(super) fn collect(mut files: Vec<GradedFile>, skipped: &[SkippedFile]) -> Ve
             .map_or(&file.student, |submitter| &submitter.name);
         by_name.entry(comparable_name(name)).or_default().push(file);
     }
-    by_name.into_values().flat_map(students_of_one_name).collect()
+
+    let mut students: Vec<Student> = by_name.into_values().flat_map(students_of_one_name).collect();
+    for login in enrolled {
+        if !students
+            .iter()
+            .any(|student| student.platform_id.as_ref() == Some(login))
+        {
+            students.push(Student {
+                name: login.clone(),
+                platform_name: Some(login.clone()),
+                platform_id: Some(login.clone()),
+                ..Student::default()
+            });
+        }
+    }
+    students.sort_by_cached_key(|student| comparable_name(student.platform_name.as_ref().unwrap_or(&student.name)));
+    students
 }
 
 fn students_of_one_name(files: Vec<GradedFile>) -> Vec<Student> {
@@ -85,9 +101,7 @@ fn new_student(file: &GradedFile) -> Student {
         name: file.student.clone(),
         platform_name: submitter.map(|submitter| submitter.name.clone()),
         platform_id: submitter.map(|submitter| submitter.id.clone()),
-        points: 0,
-        hand_ins: Vec::new(),
-        ungraded: Vec::new(),
+        ..Student::default()
     }
 }
 

@@ -5,10 +5,18 @@ use unicode_normalization::UnicodeNormalization as _;
 
 /// The names that replab's own instructions show after `--name`, and that of a hand-in without one.
 const PLACEHOLDER_NAMES: [&str; 4] = ["your name", "their name", "name", "(no name)"];
+const SEAT_SUFFIX: &str = ".replab-seat";
 
 /// Whether a name was copied from the instructions, and so identifies nobody.
 pub fn is_placeholder_name(name: &str) -> bool {
     PLACEHOLDER_NAMES.contains(&name.trim().to_lowercase().as_str())
+}
+
+/// The login name of the seat whose folder is in this path.
+pub fn login_of_seat(path: &str) -> Option<String> {
+    let submitter = Submitter::from_path(path)?;
+    let folder = format!("{}{SEAT_SUFFIX}", submitter.id);
+    path.split('/').any(|part| part == folder).then_some(submitter.id)
 }
 
 /// A student as a course platform names them.
@@ -76,7 +84,7 @@ impl Submitter {
 
     /// `ada.replab-seat`, the folder that a hosted class gives to the student with this login name.
     fn from_seat(part: &str) -> Option<Self> {
-        let login = part.strip_suffix(".replab-seat")?;
+        let login = part.strip_suffix(SEAT_SUFFIX)?;
         Some(Self::new(login, login, None))
     }
 

@@ -34,13 +34,9 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Command(command, origin) => on_command(lab, command, origin).1,
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
-        Msg::EarlierResults(results) => {
-            if let Some(script) = lab.shared.lesson_mut() {
-                script.restore_results(results);
-            }
-            Vec::new()
-        }
+        Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
+        Msg::Slept(_) => Vec::new(),
         Msg::ShellOpened => playing::on_shell_opened(lab),
         Msg::ShellActivity(busy_shell) => playing::on_shell_activity(lab, busy_shell),
         Msg::Tested(run, result) => playing::on_test_result(lab, run, result),
@@ -271,8 +267,9 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::Watched(..)
         | Msg::Command(..)
         | Msg::Play(_)
-        | Msg::EarlierResults(_)
+        | Msg::Resume(_)
         | Msg::Queried(..)
+        | Msg::Slept(_)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::Tested(..)

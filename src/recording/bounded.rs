@@ -17,6 +17,9 @@ pub enum ReadError<E> {
     /// The file is damaged, or exceeds a limit.
     #[error("{0}")]
     Damaged(String),
+    /// Everything could be read, but the end marker is missing.
+    #[error("it has no end: the lab was still running, or replab was killed, or the file was cut off")]
+    NoEnd,
     /// The caller refused a message, with this error.
     #[error("{0}")]
     Refused(E),
@@ -85,7 +88,5 @@ fn read_chunks<E>(
         rest = &rest[len..];
     }
 
-    Err(Damaged(
-        "it has no end: the lab was still running, or replab was killed, or the file was cut off".to_owned(),
-    ))
+    Err(ReadError::NoEnd)
 }

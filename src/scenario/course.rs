@@ -8,9 +8,11 @@ use replab_model::vocabulary::text::{shell_quote_if_needed, toml_file_stem};
 
 use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
 
+mod due_date;
 mod file;
 mod language;
 
+pub use due_date::DueDate;
 pub use language::Language;
 
 /// The name of the file that makes a folder a course.
@@ -34,6 +36,8 @@ pub struct Course {
     pub lessons: Vec<CourseLesson>,
     /// The sources of the lessons that `replab class` plays by default; never empty.
     pub class: Vec<String>,
+    /// Whether its built-in lessons have the numbers and the progress that they have in the built-in course.
+    pub extends_built_in: bool,
 }
 
 /// A lesson's position in a course.
@@ -49,9 +53,20 @@ pub struct CourseLesson {
     pub part: String,
     /// Whether it is on the core path.
     pub is_core: bool,
+    pub due: Option<DueDate>,
+    /// The seed that it is played with, if it is a drill.
+    pub seed: Option<u64>,
 }
 
 impl CourseLesson {
+    /// The title of its part, with the due date.
+    pub fn part_heading(&self) -> String {
+        match &self.due {
+            Some(due) => format!("{} (due {due})", self.part),
+            None => self.part.clone(),
+        }
+    }
+
     /// This only searches the text, because parsing every lesson of a course would delay the lab's start.
     fn is_built_in_drill(&self) -> bool {
         let shipped = crate::SHIPPED.iter().find(|(name, _)| *name == self.source);
@@ -164,6 +179,16 @@ impl Course {
     /// Whether the lesson with this source is on the core path.
     pub fn is_core_lesson(&self, source: &str) -> bool {
         self.lesson_of(source).is_some_and(|lesson| lesson.is_core)
+    }
+
+    /// Whether a lesson counts towards the total. In a course with due dates, the parts without one are for practice.
+    pub fn is_assigned(&self, lesson: &CourseLesson) -> bool {
+        lesson.due.is_some() || self.lessons.iter().all(|other| other.due.is_none())
+    }
+
+    /// The seed that the course fixes for the lesson with this source.
+    pub fn seed_of(&self, source: &str) -> Option<u64> {
+        self.lesson_of(source)?.seed
     }
 
     /// The first of the built-in drills that the course has.

@@ -18,6 +18,8 @@ pub enum FieldKind {
     Flag,
     /// A time: "5s".
     Time,
+    /// A date, with or without quotes.
+    Date,
     /// A text, a number, true or false.
     Scalar,
     /// One of these words.
@@ -45,6 +47,7 @@ impl FieldKind {
             Self::Integers(from, to) => format!("a whole number from {from} to {to}, or several in brackets"),
             Self::Flag => "true or false".to_owned(),
             Self::Time => "a time, like \"5s\", \"250ms\" or \"1m 30s\"".to_owned(),
+            Self::Date => "a date, like \"2027-01-15 18:00 Europe/Berlin\"".to_owned(),
             Self::Scalar => "a text, a number, true or false".to_owned(),
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Rate => "a number of writes per second (1 to 1000000) or \"max\"".to_owned(),
@@ -252,6 +255,11 @@ pub static COURSE: TableSchema = TableSchema {
             FieldKind::Texts,
             "the lessons that `replab class` plays by default",
         ),
+        optional_field(
+            "extends_built_in",
+            FieldKind::Flag,
+            "whether built-in lessons keep their numbers and their progress",
+        ),
         optional_field("part", FieldKind::Tables(&PART), "the parts, in order"),
     ],
 };
@@ -265,6 +273,8 @@ static PART: TableSchema = TableSchema {
             FieldKind::Texts,
             "files in the course's folder or built-in lessons, in order",
         ),
+        optional_field("due", FieldKind::Date, "when its lessons are due, with a time zone"),
+        optional_field("seed", FieldKind::Integer(0, u32::MAX), "the seed of its drills"),
     ],
 };
 

@@ -86,7 +86,7 @@ fn field_json_schema(field: &Field) -> Value {
 fn field_kind_json_schema(kind: FieldKind) -> Value {
     let scalar = json!({ "type": ["string", "number", "boolean"] });
     match kind {
-        FieldKind::Text => json!({ "type": "string" }),
+        FieldKind::Text | FieldKind::Date => json!({ "type": "string" }),
         FieldKind::Time => json!({ "type": "string", "examples": ["5s", "250ms", "1m 30s"] }),
         FieldKind::Texts => json!({ "anyOf": [{ "type": "string" }, field_kind_json_schema(FieldKind::List)] }),
         FieldKind::List => json!({ "type": "array", "items": { "type": "string" }, "minItems": 1 }),

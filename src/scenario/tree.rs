@@ -322,6 +322,7 @@ fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
             value_matches_kind(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to))
         }
         FieldKind::Flag => value.is_bool(),
+        FieldKind::Date => value.is_str() || value.is_datetime(),
         FieldKind::Time => value
             .as_str()
             .is_some_and(|t| t.contains("${") || parse_duration_ms(t).is_some()),

@@ -77,6 +77,8 @@ impl Schedule {
 pub struct ClassStatus {
     /// The address for browsers, with its access word.
     pub url: String,
+    /// Whether the lab runs in a seat of a hosted class, which only other seats can reach.
+    pub is_hosted: bool,
     /// How many browsers are connected.
     pub viewers: usize,
     /// For the step of each question: how many took each choice, which count from 0.
@@ -91,6 +93,12 @@ pub struct ClassStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PairProgress {
+    /// The login name of a seat. Other pairs are anonymous.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login: Option<String>,
+    /// A seat's first answers, each as a hash of the question and the choice.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub answers: Vec<u64>,
     /// The name of its lesson; empty before it has opened one.
     pub lesson: String,
     /// The number of the text that it reads, from 1.
@@ -148,6 +156,15 @@ impl Poll {
 }
 
 impl ClassStatus {
+    /// The status without the students' names, for the projector.
+    #[must_use]
+    pub fn anonymous(mut self) -> Self {
+        for pair in &mut self.pairs {
+            pair.login = None;
+        }
+        self
+    }
+
     /// The votes on the question that is asked or answered now, and whether its answer is shown. None if nobody voted.
     pub fn current_poll(&self, script: &Script) -> Option<(Poll, bool)> {
         let at = script.displayed_text_index()?;
@@ -218,7 +235,7 @@ impl ClassStatus {
             positions
                 .entry((&pair.lesson, pair.text))
                 .or_default()
-                .push(format!("pair {number}"));
+                .push(pair.label(number));
         }
 
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
@@ -245,7 +262,7 @@ impl ClassStatus {
                 .filter(move |kept| kept.lesson != pair.lesson || kept.is_better_than(pair));
             earlier
                 .chain([pair])
-                .map(move |result| format!("pair {number}  {}", result.describe()))
+                .map(move |result| format!("{}  {}", pair.label(number), result.describe()))
         })
     }
 }
@@ -254,6 +271,13 @@ impl PairProgress {
     /// Whether it has more goals, or as many without the lab's solution.
     pub fn is_better_than(&self, other: &Self) -> bool {
         (self.reached, !self.saw_solution) > (other.reached, !other.saw_solution)
+    }
+
+    fn label(&self, number: usize) -> String {
+        match &self.login {
+            Some(login) => format!("{login:.64}"),
+            None => format!("pair {number}"),
+        }
     }
 
     fn describe(&self) -> String {
@@ -267,6 +291,8 @@ impl PairProgress {
 
         let solution = if self.saw_solution {
             "the lab's solution".to_owned()
+        } else if self.commands.is_empty() {
+            "no lab commands (shells aren't recorded)".to_owned()
         } else {
             self.commands.join("; ")
         };

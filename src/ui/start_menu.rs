@@ -59,6 +59,8 @@ pub struct MenuEntry {
     pub line: String,
     /// How many minutes a lesson takes.
     pub minutes: Option<u32>,
+    /// The student's points and the lesson's maximum, once it has a hand-in.
+    pub points: Option<(u32, u32)>,
     /// Whether it was done before.
     pub done: bool,
     /// For a lesson of the core path: its position there, from 1, and the length of the path.
@@ -325,6 +327,7 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
     };
     let (remark, style) = match &entry.missing {
         Some(name) => (name.clone(), theme.warn),
+        None if let Some((points, max_points)) = entry.points => (format!("{points}/{max_points} pts"), theme.strong),
         None => (entry.minutes.map(|n| format!("{n} min")).unwrap_or_default(), theme.dim),
     };
     let title_width = line

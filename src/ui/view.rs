@@ -289,6 +289,8 @@ pub struct View {
     pub next_lesson: NextLesson,
     /// Whether the lesson can be resumed at its current chapter after quitting.
     pub is_place_saved: bool,
+    /// The lesson's step at which `y` last copied a command, and the index of that command.
+    pub copied_command: Option<(usize, usize)>,
     /// The audience, while the lab is shared.
     pub audience: Option<ClassStatus>,
     /// How this pair stands in a teacher's list, if it has joined one.

@@ -3,6 +3,7 @@
 mod drills;
 mod editions;
 mod students;
+mod term;
 
 use std::fs;
 use std::io::Write as _;
@@ -230,7 +231,7 @@ fn a_shipped_lesson_needs_no_lesson_file() {
     let desk = Desk::new(&[("a", encode_hand_in(&who, "lab", "", &messages))]);
     let text = desk.stdout("grade in");
     assert!(
-        text.starts_with("Student  41-commits-hang") && text.contains(" 0 flagged"),
+        text.starts_with("Student  Total  41-commits-hang") && text.contains(" 0 flagged"),
         "{text}"
     );
 }
@@ -467,9 +468,9 @@ fn students_are_identified_by_the_platform() {
     let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
 
     for end in [
-        "\"Platform name\",\"Platform ID\"",
-        "\"Zoë Müller\",\"13\"",
-        "\"leebo\",\"77\"",
+        "\"Platform name\",\"Platform ID\",\"Assigned, on time (of 5)\",\"Assigned, late\"",
+        "\"Zoë Müller\",\"13\",5,0",
+        "\"leebo\",\"77\",5,0",
     ] {
         assert!(csv.contains(&format!(",{end}\r\n")), "{csv}");
     }

@@ -1,6 +1,6 @@
 //! A lesson for homework, and a student who plays it.
 
-use replab_model::cluster::messages::Playback;
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_report::Report;
 use replab_report::learner::LearnerReport;
 use replab_scenario::StudentCopy;
@@ -56,6 +56,11 @@ impl Lab {
     pub fn jump(&mut self, key: Playback) {
         self.key(key);
         self.complete_reset();
+    }
+
+    /// Continues the attempt of an earlier lab, which had this ID.
+    pub fn resume_from(&mut self, earlier: &Self, id: &str) {
+        self.msg(Msg::Resume(Box::new(earlier.script().bookmark(id))));
     }
 
     pub fn learner(&self) -> LearnerReport {

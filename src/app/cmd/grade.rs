@@ -9,15 +9,18 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
 use lessons::Lessons;
-use replab_homework::render::{render_csv, render_html, render_text};
-use replab_homework::{GradedFile, Grades, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
+use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
+use replab_homework::{GradedFile, Grades, GradingRules, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
 
 use crate::app::print::{print, print_json};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 
 mod files;
 mod lessons;
+mod own_points;
 mod zip_file;
+
+pub(in crate::app) use own_points::own_points;
 
 /// Each thread has one file in memory.
 const MAX_THREADS: usize = 4;
@@ -26,16 +29,14 @@ const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Grades the hand-ins. Flags and skipped files don't change the exit code.
 pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
-    let mut names = args.lessons.clone();
-    if common.course.is_some() {
-        names.extend(common.open_course()?.lessons.into_iter().map(|lesson| lesson.source));
-    }
+    let lessons = Lessons::load(&args.lessons, &common.open_course()?)?;
+    let mut found = find_files(&args.folders)?;
+    found.exclude_seats(&args.exclude);
 
-    let lessons = Lessons::load(&names)?;
-    let (found, mut skipped) = find_files(&args.folders)?;
+    let mut skipped = found.skipped;
     let mut files = Vec::new();
     let mut played = Vec::new();
-    for result in grade_files(&found, &lessons) {
+    for result in grade_files(&found.files, &lessons) {
         match result {
             Ok((file, lesson)) => {
                 files.push(file);
@@ -47,7 +48,12 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
 
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
     let has_hand_ins = !files.is_empty();
-    let grades = Grades::new(&lessons.columns(played), files, skipped, args.attempt);
+    let rules = GradingRules {
+        attempt: args.attempt,
+        assignments: lessons.assignments.clone(),
+        enrolled: found.seats.into_iter().collect(),
+    };
+    let grades = Grades::new(&lessons.columns(played), files, skipped, &rules);
 
     if common.json {
         print_json(&grades)?;
@@ -65,6 +71,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         let text = match format {
             GradesFormat::Csv => render_csv(&grades, if args.semicolons { ';' } else { ',' }),
             GradesFormat::Json => serde_json::to_string_pretty(&grades)? + "\n",
+            GradesFormat::Gradebook => render_gradebook(&grades, jiff::Timestamp::now()),
             GradesFormat::Html => render_html(&grades),
         };
         fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))
@@ -72,7 +79,8 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
 
     // A failure doesn't prevent the other files from being written.
     let mut first_error = None;
-    for report in &args.reports {
+    let gradebook = args.gradebook.clone().map(|path| (GradesFormat::Gradebook, path));
+    for report in args.reports.iter().chain(&gradebook) {
         if let Err(error) = write(report) {
             first_error.get_or_insert(error);
         }
@@ -91,11 +99,7 @@ fn grade_files<'a>(files: &[FoundFile], lessons: &'a Lessons) -> Vec<Result<Grad
     let work = || {
         let mut results = Vec::new();
         while let Some(file) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
-            // Forged messages may contradict what the model relies on.
-            let result = catch_unwind(AssertUnwindSafe(|| grade_file(file, lessons)));
-            results.push(
-                result.unwrap_or_else(|_| Err(skip(&file.path, true, "damaged: its messages can't be replayed"))),
-            );
+            results.push(grade_file_catching_panics(file, lessons));
         }
         results
     };
@@ -110,6 +114,12 @@ fn grade_files<'a>(files: &[FoundFile], lessons: &'a Lessons) -> Vec<Result<Grad
             .flat_map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     })
+}
+
+/// Forged messages may contradict what the model relies on.
+fn grade_file_catching_panics<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, SkippedFile> {
+    let result = catch_unwind(AssertUnwindSafe(|| grade_file(file, lessons)));
+    result.unwrap_or_else(|_| Err(skip(&file.path, true, "damaged: its messages can't be replayed")))
 }
 
 /// Hand-ins are recognised by their content, because course platforms rename files.
@@ -130,10 +140,12 @@ fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, 
 
     let lesson = lessons.find(&played);
     let mut graded = GradedFile::new(path.display().to_string(), &played, lesson);
-    if let Some(lesson) = lesson
-        && lessons.is_unassigned(lesson)
-    {
-        graded.flag_as_unassigned(lesson);
+    if let Some(lesson) = lesson {
+        if let Some(assignment) = lessons.assignments.get(&lesson.name) {
+            graded.apply_assignment(assignment, played, lesson);
+        } else if lessons.is_unassigned(lesson) {
+            graded.flag_as_unassigned(lesson);
+        }
     }
     Ok((graded, lesson))
 }

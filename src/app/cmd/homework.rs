@@ -212,8 +212,16 @@ fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
     };
     parts.push(state.to_owned());
 
+    let mut advice = "Hand in this file as it is.".to_owned();
+    if played.part.carried.is_some() {
+        advice += " It continues your earlier work, so hand in the earlier files too.";
+    }
+    if !learner.finished {
+        advice += " To resume later, repeat the command with a new file name.";
+    }
+
     Ok(format!(
-        "{reason}wrote {name} for {}: {}. Hand in this file as it is.",
+        "{reason}wrote {name} for {}: {}. {advice}",
         played.hand_in.name,
         parts.join(", ")
     ))

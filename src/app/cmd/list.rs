@@ -18,6 +18,8 @@ use crate::app::setup::tools::ToolGaps;
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
 
+mod points;
+
 /// The lessons whose recordings ship with replab, by name.
 fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
     shipped::SHIPPED
@@ -127,6 +129,7 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
                 "number": lesson.number,
                 "part": lesson.part,
                 "core": lesson.is_core,
+                "due": lesson.due.as_ref().map(|due| due.timestamp().to_string()),
             })
         };
         print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
@@ -164,7 +167,11 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
         text += &format!("{}\n\n", course.title);
         for part in lessons.chunk_by(|(a, _), (b, _)| a.part == b.part) {
             let (first_lesson, _) = part[0];
-            text += &format!("{}\n{}\n", first_lesson.part, part.iter().map(row).collect::<String>());
+            text += &format!(
+                "{}\n{}\n",
+                first_lesson.part_heading(),
+                part.iter().map(row).collect::<String>()
+            );
         }
 
         let core: Vec<String> = course
@@ -205,6 +212,7 @@ fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> M
         title,
         line,
         minutes: None,
+        points: None,
         done: false,
         on_path: None,
         missing: None,
@@ -228,7 +236,7 @@ fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>
         line += " Enter shows its recording.";
     }
 
-    let entry = menu_entry(target, &lesson.part, file.script.title.clone(), line);
+    let entry = menu_entry(target, &lesson.part_heading(), file.script.title.clone(), line);
     MenuEntry {
         number: Some(lesson.number),
         minutes: file.minutes,
@@ -320,7 +328,15 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
         on_path: course.position_on_core_path(lesson),
         ..lesson_entry(lesson, file, gap.as_ref(), &tool_gaps)
     };
-    let by_part: Vec<MenuEntry> = course.lessons.iter().zip(&lessons).map(entry).collect();
+    let mut by_part: Vec<MenuEntry> = course.lessons.iter().zip(&lessons).map(entry).collect();
+    let hand_in_note = AutomaticHandIns::from_environment()?.map(|hand_ins| {
+        let total = points::add_points(&mut by_part, &hand_ins, &course, &lessons);
+        let total = total.unwrap_or_else(|why| format!("Your points are unknown: {why}"));
+        format!(
+            "Each lesson that you play is handed in to your teacher, as {}. {total}",
+            hand_ins.student
+        )
+    });
     entries.extend(
         by_part
             .iter()
@@ -360,8 +376,7 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     } else {
         notices
     };
-    if let Some(AutomaticHandIns { student, .. }) = AutomaticHandIns::from_environment()? {
-        let note = format!("Each lesson that you play is handed in to your teacher, as {student}.");
+    if let Some(note) = hand_in_note {
         notes.push((Tone::Plain, note));
     }
 

@@ -1,5 +1,5 @@
-//! Feedback from the class: votes, who is stuck, and the pairs' progress. Participants are identified only by a random
-//! number.
+//! Feedback from the class: votes, who is stuck, and the pairs' progress. Participants are identified by a random number,
+//! and only seats of a hosted class have a name.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,6 +8,8 @@ use replab_model::Lab;
 use replab_model::lessons::script::QuizQuestion;
 use replab_ui::class::{ClassStatus, PairProgress, Poll};
 use serde::{Deserialize, Serialize};
+
+use super::seat;
 
 /// The maximum number of votes per question, of stuck viewers, and of pairs.
 const MAX_PARTICIPANTS: usize = 1_000;
@@ -141,6 +143,7 @@ impl Audience {
             }
             Feedback::Pair(pair) => {
                 let number = self.update_pair(sender, pair)?;
+                self.count_answer_as_vote(number - 1);
                 if !wants_plan {
                     return Some(number.to_string());
                 }
@@ -154,6 +157,22 @@ impl Audience {
             }
         }
         Some(String::new())
+    }
+
+    /// A seat votes by answering the open question in its own lab.
+    fn count_answer_as_vote(&mut self, pair_index: usize) {
+        let Some((step, choices)) = self.open_question else {
+            return;
+        };
+        let Some(question) = self.questions.get(&step) else {
+            return;
+        };
+
+        let pair = &self.pairs[pair_index];
+        let is_given = |choice: &usize| pair.progress.answers.contains(&seat::hash_answer(question, *choice));
+        if let Some(choice) = (0..choices).find(is_given) {
+            self.votes.entry(step).or_default().insert(pair.sender, choice);
+        }
     }
 
     /// Returns the pair's number; None if the list is full.
@@ -220,7 +239,12 @@ impl Audience {
         if !self.pairs.is_empty() {
             lines.push("Pairs".to_owned());
         }
-        lines.extend(self.class_status().pair_lines().map(|line| format!("  {line}")));
+        lines.extend(
+            self.class_status()
+                .anonymous()
+                .pair_lines()
+                .map(|line| format!("  {line}")),
+        );
         lines
     }
 

@@ -1,5 +1,5 @@
-//! `--join`: a pair reports its exercise progress and commands to the teacher's list. No names and no SQL text are
-//! sent.
+//! `--join`: a pair reports its exercise progress and commands to the teacher's list. No SQL text is sent, and
+//! only a seat of a hosted class sends its name and its answers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::audience::{AudienceMessage, Feedback, PairReply};
 use super::identity::PairIdentity;
+use super::seat;
 
 /// A pair reports on each change, and at least this often. Also the request timeout.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -123,6 +124,9 @@ impl PairReporter {
 
         let (text_number, _) = script.page_number_and_total();
         progress.text = text_number;
+        if seat::login().is_some() {
+            progress.answers = seat::first_answers(script);
+        }
         progress.reached = reached;
         progress.goals = goals(&script.steps);
         if *self.progress.borrow() != progress {
@@ -195,7 +199,10 @@ async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) ->
         .ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
     let message = AudienceMessage {
         sender: id,
-        feedback: Feedback::Pair(pair),
+        feedback: Feedback::Pair(PairProgress {
+            login: seat::login().map(str::to_owned),
+            ..pair
+        }),
         wants_plan: true,
     };
     let body = Full::<Bytes>::from(serde_json::to_vec(&message)?);

@@ -135,6 +135,7 @@ impl ShareServer {
     pub(super) fn class_status(&self) -> ClassStatus {
         ClassStatus {
             url: self.url(),
+            is_hosted: super::seat::login().is_some(),
             viewers: self.site.events.viewer_count(),
             ..lock_ignoring_poison(&self.site.audience).class_status()
         }

@@ -27,7 +27,7 @@ use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::readers::{ReadPulse, ReadTargets};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
-use crate::lessons::script::{ExperimentRequest, GoalQuery, QueryRun, SavedResult, Script, TestFailure};
+use crate::lessons::script::{Bookmark, ExperimentRequest, GoalQuery, QueryRun, Script, TestFailure};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
 use crate::{ExactStep, Lsn, NodeName, OpId};
@@ -307,8 +307,7 @@ pub enum Playback {
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
     Step(usize),
-    /// Like [`Playback::Jump`], to the chapter at which the lesson was left last time. The chapters before it don't
-    /// count as skipped.
+    /// What released recordings have in place of [`Msg::Resume`]: a jump whose chapters don't count as skipped.
     Resume(usize),
     Restart,
     /// Toggle autoplay.
@@ -376,8 +375,8 @@ pub enum Msg {
     Command(Command, CommandOrigin),
     /// A key or command for the lesson.
     Play(Playback),
-    /// The learner is about to resume a lesson, in which they had these results.
-    EarlierResults(Vec<SavedResult>),
+    /// The learner resumes the lesson where they left it in an earlier lab.
+    Resume(Box<Bookmark>),
     /// An observation of a node, the engine, the relays or the disk.
     Observed(Observation),
     /// These writes are about to be sent.
@@ -421,6 +420,8 @@ pub enum Msg {
     /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
     #[serde(rename = "StoodStill")]
     Stalled(u64),
+    /// The machine was asleep for so many milliseconds, which the lab's clock doesn't count. Due dates do.
+    Slept(u64),
 }
 
 impl Msg {

@@ -17,7 +17,7 @@ mod texts;
 mod your_turn;
 
 pub use goal_queries::on_goal_answer;
-pub use reader::handle_playback_key;
+pub use reader::{handle_playback_key, resume_at_bookmark};
 pub use repair_test::{on_shell_activity, on_test_result};
 pub use your_turn::{on_shell_opened, on_user_command};
 

@@ -11,6 +11,7 @@ use crate::lessons::condition::Condition;
 use crate::vocabulary::text::toml_file_stem;
 use crate::{NodeName, OpId, Stamp};
 
+mod bookmark;
 pub(crate) mod debrief;
 mod drill;
 mod experiment;
@@ -29,13 +30,14 @@ mod step;
 mod task;
 mod typed;
 
+pub use bookmark::{Bookmark, SavedResult};
 pub use debrief::{RepairCosts, ShortestRepair};
 pub use drill::Drill;
 pub use experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
 pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
-pub use learner::{HandIn, LearnerCommand, LearnerRecord, SavedResult, Solver, StepRecord};
+pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion};

@@ -27,8 +27,9 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Watched(..)
         | Msg::Command(..)
         | Msg::Play(_)
-        | Msg::EarlierResults(_)
+        | Msg::Resume(_)
         | Msg::Queried(..)
+        | Msg::Slept(_)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::Tested(..)

@@ -7,7 +7,9 @@ use replab_model::cluster::command::closest_spelling;
 use replab_model::vocabulary::text::toml_file_stem;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{COURSE_FILE, Course, CourseLesson, file_names_in, has_toml_extension, leading_number, lesson_files_in};
+use super::{
+    COURSE_FILE, Course, CourseLesson, DueDate, file_names_in, has_toml_extension, leading_number, lesson_files_in,
+};
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
 use crate::{Diagnostics, SHIPPED, fields, matches_name, resolve_renamed_lesson};
@@ -36,16 +38,11 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         reader.error(0..0, "a course needs a [[part]] with a `title` and `lessons`");
     }
 
-    // The lessons keep the numbers of their file names only if each has a different one.
-    let numbers: BTreeSet<u32> = lessons
-        .iter()
-        .map(|lesson| lesson.number)
-        .filter(|n| *n <= LESSONS_MAX)
-        .collect();
-    if numbers.len() < lessons.len() {
-        for (number, lesson) in (1..).zip(&mut lessons) {
-            lesson.number = number;
-        }
+    let extends_built_in = file.flag("extends_built_in");
+    if extends_built_in {
+        number_after_built_in(reader, file, &mut lessons);
+    } else {
+        number_unless_numbered(&mut lessons);
     }
 
     if let Some(dir) = dir
@@ -77,7 +74,54 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         dir: dir.map(Path::to_owned),
         lessons,
         class,
+        extends_built_in,
     }
+}
+
+/// The lessons keep the numbers of their file names only if each has a different one.
+fn number_unless_numbered(lessons: &mut [CourseLesson]) {
+    let numbers: BTreeSet<u32> = lessons
+        .iter()
+        .map(|lesson| lesson.number)
+        .filter(|n| *n <= LESSONS_MAX)
+        .collect();
+    if numbers.len() < lessons.len() {
+        for (number, lesson) in (1..).zip(lessons) {
+            lesson.number = number;
+        }
+    }
+}
+
+/// Gives the course's own files the numbers after the last built-in lesson.
+fn number_after_built_in(reader: &mut FileReader<'_>, file: &TomlTable<'_>, lessons: &mut [CourseLesson]) {
+    let last = SHIPPED
+        .iter()
+        .filter_map(|(name, _)| leading_number(name))
+        .max()
+        .unwrap_or(0);
+    let own = lessons.iter_mut().filter(|lesson| has_toml_extension(&lesson.source));
+    for (number, lesson) in (last + 1..).zip(own) {
+        lesson.number = number;
+    }
+
+    if lessons.iter().any(|lesson| lesson.number > LESSONS_MAX) {
+        let why = format!(
+            "this leaves numbers for only {} lessons of your own",
+            LESSONS_MAX - last
+        );
+        reader.error(file.key_span("extends_built_in").unwrap_or(0..0), why);
+    }
+}
+
+fn read_due_date(reader: &mut FileReader<'_>, part: &TomlTable<'_>) -> Option<DueDate> {
+    let written = match part.value("due")?.as_datetime() {
+        Some(unquoted) => SpannedText {
+            text: unquoted.to_string(),
+            span: part.value_span("due")?,
+        },
+        None => part.text("due")?,
+    };
+    reader.parse(written).map(|(due, _)| due)
 }
 
 fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
@@ -103,6 +147,7 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
             reader.error(table.value_span("title").unwrap_or(0..0), "another part has this title");
         }
 
+        let due = read_due_date(reader, &table);
         for SpannedText { text: entry, span } in table.texts("lessons") {
             count += 1;
             if count > LESSONS_MAX {
@@ -120,6 +165,8 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
                     number,
                     part: part.clone(),
                     is_core: false,
+                    due: due.clone(),
+                    seed: table.number("seed").map(u64::from),
                 })
             });
 

@@ -288,7 +288,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("the exact SQL, file lines and Docker calls behind the last action"),
     Navigation
         .new_binding(&[C('y')], "copy", Send(copy_sql_or_journal_entry))
-        .help("copy the lesson's SQL, else the steps behind the selected journal entry or the last action"),
+        .help("copy the lesson's command or SQL, else the steps of the selected journal entry or last action"),
     Navigation
         .new_binding(&[C('m')], "mouse", Send(|_, v| Ok(Some(toggle_mouse_capture(v)))))
         .help("release the mouse to select text, or capture it again"),

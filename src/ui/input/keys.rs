@@ -7,6 +7,7 @@ use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, Mou
 use replab_model::NodeName;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
+use replab_model::lessons::script::Bookmark;
 
 /// The prompt keyword that exports the cluster as plain files. Not a [`Command`]: lessons and scripts don't write
 /// files.
@@ -164,6 +165,8 @@ pub enum Intent {
     Command(Command),
     /// Move the lesson.
     Play(Playback),
+    /// Continue an attempt from an earlier lab.
+    Resume(Box<Bookmark>),
     Quit(QuitMode),
     /// Show the past.
     Past,

@@ -19,6 +19,7 @@ use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
 
+pub(crate) mod copy;
 mod debrief;
 mod goal;
 mod mistake;

@@ -9,6 +9,7 @@ use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
 use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Bookmark, StepKind};
 use replab_model::{LabStage, Model};
 
 use crate::input::keys::{Intent, Key, QuitMode};
@@ -22,7 +23,7 @@ use crate::windows::why::WhyWindow;
 /// one standby a heartbeat (200 bytes) or a commit more than the others; the journal says so.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.";
-const PLACE_IS_SAVED: &str = "Your place is saved: next time, you can resume this lesson at this chapter.";
+const PLACE_IS_SAVED: &str = "Your place is saved: next time, you can resume this lesson with your results.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task can earn no points, even in a later attempt.";
 
 /// The positions of the answers to a yes-or-no question.
@@ -45,8 +46,8 @@ pub enum Confirmation {
     Next(String),
     /// Whether to give up the open task.
     GiveUp,
-    /// Whether to resume the lesson at this chapter, counted from 0.
-    Resume(usize),
+    /// Whether to continue this attempt.
+    Resume(Box<Bookmark>),
 }
 
 #[derive(Debug)]
@@ -82,7 +83,7 @@ impl ConfirmWindow {
             Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) | Confirmation::GiveUp => {
                 vec![('y', "yes, do it"), ('n', "no")]
             }
-            Confirmation::Resume(_) => vec![('y', "yes, resume there"), ('n', "no, start at the beginning")],
+            Confirmation::Resume(_) => vec![('y', "yes, resume"), ('n', "no, start a new attempt")],
             Confirmation::Quit if model.shared.stage == LabStage::Live => {
                 let mut answers = vec![
                     ('d', "destroy the lab"),
@@ -111,7 +112,7 @@ impl ConfirmWindow {
             }
             (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
             (Confirmation::GiveUp, 'y') => Some(Intent::Play(Playback::GiveUp)),
-            (Confirmation::Resume(chapter), 'y') => Some(Intent::Play(Playback::Resume(*chapter))),
+            (Confirmation::Resume(bookmark), 'y') => Some(Intent::Resume(bookmark.clone())),
             (Confirmation::Quit, 'd') => Some(Intent::Quit(QuitMode::Destroy)),
             (Confirmation::Quit, 'k') => Some(Intent::Quit(QuitMode::Keep)),
             (Confirmation::Quit, 'b') => Some(Intent::Quit(QuitMode::Start)),
@@ -128,14 +129,7 @@ impl ConfirmWindow {
                 (format!("Lesson {next} now?"), text.to_owned())
             }
             Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
-            Confirmation::Resume(chapter) => {
-                let found = model.shared.lesson().and_then(|script| script.chapters().nth(*chapter));
-                let name = found.map_or("", |(_, name)| name);
-                let text = format!(
-                    "Last time you left this lesson in the chapter \"{name}\". The lab can repeat the earlier steps for you."
-                );
-                ("Resume the lesson?".to_owned(), text)
-            }
+            Confirmation::Resume(bookmark) => ("Resume the lesson?".to_owned(), describe_bookmark(model, bookmark)),
             Confirmation::Quit if model.shared.stage != LabStage::Live => {
                 let text = "The lab is not up. Everything created so far is removed.";
                 ("Quit?".to_owned(), text.to_owned())
@@ -154,13 +148,20 @@ impl Window for ConfirmWindow {
         "a question"
     }
 
+    /// Closing the offer to resume would discard the attempt.
+    fn handles_esc(&self) -> bool {
+        matches!(self.question, Confirmation::Resume(_))
+    }
+
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (title, mut text) = self.title_and_text(model);
         if self.question == Confirmation::Quit && view.is_place_saved {
             text = format!("{PLACE_IS_SAVED} {text}");
         }
-        let foot = if self.needs_enter() {
+        let foot = if self.handles_esc() {
+            "↑↓ select   Enter confirms"
+        } else if self.needs_enter() {
             "y selects   Enter confirms   Esc cancels"
         } else {
             "↑↓ select   Enter confirms   Esc cancels"
@@ -207,6 +208,25 @@ impl Window for ConfirmWindow {
 
         WindowOutcome::Stay(None)
     }
+}
+
+fn describe_bookmark(model: Model, bookmark: &Bookmark) -> String {
+    let Some(script) = model.shared.lesson() else {
+        return String::new();
+    };
+
+    let earlier_steps = &script.steps[..script.step_of_bookmark(bookmark)];
+    let passes_task = earlier_steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
+    let position = match &bookmark.chapter {
+        _ if script.is_student_copy && passes_task => {
+            "This copy of the lesson has no solutions, so it continues at its first task.".to_owned()
+        }
+        Some(name) if !earlier_steps.is_empty() => format!("The lab will take you back to the chapter \"{name}\"."),
+        _ => "It continues from the top.".to_owned(),
+    };
+    format!(
+        "You didn't finish this lesson last time. If you resume, your answers and solved tasks still count. {position}"
+    )
 }
 
 fn can_keep_servers(model: Model) -> bool {

@@ -55,7 +55,7 @@ impl Window for ShareWindow {
                     self.scroll,
                 );
             }
-            Some(audience) => draw_url_and_qr_code(buf, inner, &audience.url, view),
+            Some(audience) => draw_url_and_qr_code(buf, inner, audience, view),
             None => {}
         }
     }
@@ -84,7 +84,8 @@ fn class_overview_lines(audience: &ClassStatus, width: usize) -> Vec<Line<'stati
 
 /// Draws the address in large letters. The host gets the whole width; the port and the path stand below it, next to the
 /// QR code. If the large letters don't fit, the address is ordinary text. A QR code that doesn't fit is left out.
-fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
+fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, audience: &ClassStatus, view: &View) {
+    let url = &audience.url;
     let short = url.trim_start_matches("http://");
     let (host, rest) = short.split_at(short.rfind(':').unwrap_or(0));
     let (port, path) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
@@ -105,6 +106,12 @@ fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
         for (line, (text, style)) in (0..).zip(parts) {
             draw_large_letters(buf, skip_top_rows(area, line * (LETTER.1 + 1)), text, style);
         }
+    }
+
+    if audience.is_hosted {
+        let how = format!("In your seat, press q and type: replab --join {short}");
+        widgets::line(buf, widgets::last_row(area), Line::from(how));
+        return;
     }
 
     let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else {

@@ -291,7 +291,7 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
     for (name, cause) in [
         ("Ada", "with a delay"),
         ("Ben", "a replication slot"),
-        ("Script", "with a delay"),
+        ("Script", "a replication slot"),
     ] {
         let out = env.path().join(format!("{name}.replab")).display().to_string();
         let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
@@ -314,9 +314,9 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
             ["a replication slot", "pg_hba", "wrong password", "removed WAL"].map(|text| screen.find(text).unwrap());
         assert!(!listed_at.is_sorted());
         if name == "Script" {
-            assert_ne!(choice, "5");
-            assert!(env.replab(&["do", "answer 5"]).status().unwrap().success());
-        } else if name == "Ada" {
+            assert_ne!(choice, "1");
+            assert!(env.replab(&["do", "answer 1"]).status().unwrap().success());
+        } else if name == "Ben" {
             assert!(env.replab(&["do", "choose", choice]).status().unwrap().success());
         } else {
             terminal.keys(choice);
@@ -327,13 +327,78 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
 
     let grades: Value =
         serde_json::from_str(&teacher(&env, "grade Ada.replab Ben.replab Script.replab --json")).unwrap();
-    for (student, points) in [(0, 2), (1, 1), (2, 2)] {
+    for (student, points) in [(0, 2), (1, 1), (2, 1)] {
         let hand_in = &grades["students"][student]["hand_ins"][0];
+        let answer = hand_in["learner"]["questions"][0]["first_answer"].as_str().unwrap();
+        assert_eq!(answer.contains("a replication slot"), points == 1);
         assert_eq!(hand_in["flags"], json!([]));
         assert_eq!(hand_in["learner"]["points"], points);
         assert_eq!(
             hand_in["learner"]["drill"],
             json!({"seed": 5, "variant": "apply-delay"})
+        );
+    }
+}
+
+#[lab_test]
+fn a_students_copy_resumes_into_another_hand_in_of_the_same_attempt() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    teacher(&env, "new hw.toml");
+    teacher(&env, "student-copy hw.toml copy.toml");
+    fs::create_dir(env.path().join("in")).unwrap();
+
+    let mut ada = start(&env, "copy.toml", "Ada");
+    answer(&mut ada, "2");
+    open_task(&mut ada, 0);
+    leave(&env, &mut ada);
+    fs::rename(env.path().join("in/Ada.replab"), env.path().join("in/Ada-1.replab")).unwrap();
+
+    let mut ada = start(&env, "copy.toml", "Ada");
+    ada.until_text("Resume the lesson?");
+    ada.keys("\x03");
+    ada.until_text("Quit?");
+    ada.keys("s");
+    ada.until_no("Quit?");
+    ada.keys("y");
+    ada.until_text("H for a hint");
+    ada.command("start s1");
+    finish(&env, ada, "1 of 1 tasks solved by you, 1 of 1 questions right");
+
+    let grades: Value =
+        serde_json::from_str(&teacher(&env, "grade in --lesson hw.toml --attempt first --json")).unwrap();
+    assert_eq!(grades["students"][0]["points"], 2);
+    assert_eq!(grades["students"][0]["hand_ins"][1]["flags"], json!([]));
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn a_drill_keeps_the_seed_of_its_unfinished_attempt_unless_the_course_has_one() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let folder = env.path().to_str().unwrap();
+
+    // No random seed is as large as these.
+    for (number, seed_in_course, options, expected) in [
+        (1, "", &["--seed", "65"][..], 65),
+        (2, "", &["--course", folder], 65),
+        (3, "seed = 71", &["--course", folder], 71),
+    ] {
+        let course =
+            format!("title = 'C'\nextends_built_in = true\n[[part]]\ntitle = 'P'\nlessons = ['72']\n{seed_in_course}");
+        fs::write(env.path().join("course.toml"), course).unwrap();
+        let out = format!("{folder}/{number}.replab");
+        let words = [&["play", "72", "--hand-in", &out, "--name", "Ada"], options].concat();
+        let mut terminal = Terminal::start(&env, &words, SMALL);
+        terminal.until_text("H for a hint");
+        leave(&env, &mut terminal);
+
+        let grades: Value = serde_json::from_str(&teacher(&env, &format!("grade {number}.replab --json"))).unwrap();
+        assert_eq!(
+            grades["students"][0]["hand_ins"][0]["learner"]["drill"]["seed"],
+            expected
         );
     }
 }

@@ -2,10 +2,11 @@
 
 use replab_model::Stamp;
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::HandIn;
+use replab_model::lessons::script::{Bookmark, HandIn};
 use replab_report::learner::LearnerReport;
 
 use super::{Lab, QUESTION};
+use crate::support::homework::{LESSON, copy_of};
 
 const WRONG: usize = 0;
 const RIGHT: usize = 1;
@@ -17,8 +18,10 @@ fn resume_after_answering(lab: &mut Lab, choice: usize) {
         earlier.key(key);
     }
 
-    lab.msg(Msg::EarlierResults(earlier.script().results_to_save()));
-    lab.key(Playback::Resume(1));
+    lab.msg(Msg::Resume(Box::new(Bookmark {
+        chapter: Some("Second".to_owned()),
+        ..earlier.script().bookmark("first")
+    })));
     lab.complete_reset();
 }
 
@@ -54,12 +57,41 @@ fn a_replaced_question_gets_no_earlier_result() {
 }
 
 #[test]
-fn a_hand_in_gets_no_earlier_results() {
-    let mut lab = Lab::live(QUESTION, true);
-    lab.model.shared.script.as_mut().unwrap().hand_in = Some(HandIn {
-        name: "Ada".to_owned(),
-        fingerprint: String::new(),
-    });
-    resume_after_answering(&mut lab, RIGHT);
-    assert_eq!(points_and_hints(&lab), (0, 0));
+fn a_bookmark_fits_only_its_student_and_lesson() {
+    let played_by = |hand_in: Option<(&str, &str)>| {
+        let mut script = Lab::live(QUESTION, true).script().clone();
+        script.hand_in = hand_in.map(|(name, fingerprint)| HandIn {
+            name: name.to_owned(),
+            fingerprint: fingerprint.to_owned(),
+        });
+        script
+    };
+    let bookmark = played_by(Some(("Ada", "1"))).bookmark("first");
+    let others = [Some(("Ada", "1")), Some(("Ben", "1")), Some(("Ada", "2")), None];
+    assert_eq!(
+        others.map(|other| bookmark.fits(&played_by(other))),
+        [true, false, false, false]
+    );
+}
+
+#[test]
+fn a_solved_task_keeps_its_points_when_the_lab_repeats_it() {
+    let mut lab = Lab::of_file(LESSON, true);
+    lab.resume_from(&Lab::play_homework(LESSON, RIGHT, 0), "first");
+    lab.complete_reset();
+    lab.wait(100);
+    lab.frozen("s1");
+    assert_eq!(lab.script().chapter_of(lab.script().at), Some((3, "End")));
+    assert_eq!((lab.learner().points, lab.script().skipped), (5, false));
+    assert_eq!(lab.script().bookmark("second").first_lab, "first");
+}
+
+#[test]
+fn a_students_copy_goes_back_to_its_task_with_all_points() {
+    let copy = copy_of(LESSON).text;
+    let mut lab = Lab::of_file(&copy, true);
+    lab.resume_from(&Lab::play_homework(&copy, RIGHT, 0), "first");
+    lab.complete_reset();
+    assert!(lab.script().has_open_task());
+    assert_eq!(lab.learner().points, 5);
 }

@@ -48,6 +48,19 @@ fn compared_values_are_side_by_side() {
 }
 
 #[test]
+fn y_copies_the_shown_commands_in_turn() {
+    let lab = asked("[[step]]\nsay = \"Type:\\n\\n```\\np$ ls\\ns1$ pg_ctl stop\\n```\"\n");
+    let mut view = view();
+    for wanted in ["ls", "pg_ctl stop", "ls"] {
+        let copied = press(&mut view, &lab.model, Key::Char('y'));
+        assert!(
+            matches!(&copied[..], [Intent::Copy(text)] if text == wanted),
+            "{copied:?}"
+        );
+    }
+}
+
+#[test]
 fn y_copies_the_statements() {
     let lab = asked("[[step]]\nobserve = \"# Swapped\"\n");
     let mut view = view();

@@ -222,6 +222,7 @@ fn menu() -> StartMenu {
         title: title.into(),
         line: line.into(),
         minutes: number.map(|n| n + 5),
+        points: None,
         done: number == Some(1),
         on_path: (number == Some(1)).then_some((1, 13)),
         missing: None,

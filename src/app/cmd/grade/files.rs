@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use replab_homework::{MAX_FILE_BYTES, SkippedFile};
+use replab_homework::{MAX_FILE_BYTES, SkippedFile, login_of_seat};
 use replab_scenario::regular_file;
 
 use super::zip_file::ZipFile;
@@ -26,6 +26,29 @@ pub(super) struct FoundFile {
     entry: Option<(Arc<ZipFile>, usize)>,
 }
 
+#[derive(Default)]
+pub(super) struct SearchResult {
+    pub files: Vec<FoundFile>,
+    /// What can't be searched.
+    pub skipped: Vec<SkippedFile>,
+    /// The login name of each seat's folder, even an empty one.
+    pub seats: BTreeSet<String>,
+}
+
+impl SearchResult {
+    pub fn exclude_seats(&mut self, logins: &[String]) {
+        let is_kept = |login: &String| {
+            !logins
+                .iter()
+                .any(|excluded| excluded.trim().eq_ignore_ascii_case(login))
+        };
+        let is_path_kept = |path: &str| login_of_seat(path).as_ref().is_none_or(is_kept);
+        self.files.retain(|file| is_path_kept(&file.path.to_string_lossy()));
+        self.skipped.retain(|skipped| is_path_kept(&skipped.file));
+        self.seats.retain(is_kept);
+    }
+}
+
 pub(super) fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -> SkippedFile {
     SkippedFile {
         file: path.display().to_string(),
@@ -34,22 +57,20 @@ pub(super) fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -
     }
 }
 
-/// The files in these folders and zip files, and what can't be searched. A zip file inside another one isn't opened.
-pub(super) fn find_files(folders: &[PathBuf]) -> Result<(Vec<FoundFile>, Vec<SkippedFile>), UsageError> {
-    let (paths, mut skipped) = search_folders(folders)?;
-    let mut files = Vec::new();
-    for path in paths {
-        if extension_of(&path) != "zip" {
-            files.push(FoundFile { path, entry: None });
+/// The files in these folders and zip files. A zip file inside another one isn't opened.
+pub(super) fn find_files(folders: &[PathBuf]) -> Result<SearchResult, UsageError> {
+    let mut found = search_folders(folders)?;
+    for file in std::mem::take(&mut found.files) {
+        if extension_of(&file.path) != "zip" {
+            found.files.push(file);
             continue;
         }
-        match list_entries(&path) {
-            Ok(entries) => files.extend(entries),
-            Err(why) => skipped.push(skip(&path, true, why)),
+        match list_entries(&file.path) {
+            Ok(entries) => found.files.extend(entries),
+            Err(why) => found.skipped.push(skip(&file.path, true, why)),
         }
     }
-
-    Ok((files, skipped))
+    Ok(found)
 }
 
 fn list_entries(path: &Path) -> Result<Vec<FoundFile>, String> {
@@ -68,7 +89,8 @@ fn list_entries(path: &Path) -> Result<Vec<FoundFile>, String> {
 }
 
 /// The files in these folders and below. Links to folders aren't followed: they may loop, or lead anywhere.
-fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<SkippedFile>), UsageError> {
+fn search_folders(folders: &[PathBuf]) -> Result<SearchResult, UsageError> {
+    let mut seats = BTreeSet::new();
     let mut files = BTreeSet::new();
     let mut skipped = Vec::new();
     let mut pending = Vec::new();
@@ -82,6 +104,7 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
     }
 
     while let Some(folder) = pending.pop() {
+        seats.extend(login_of_seat(&folder.to_string_lossy()));
         let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
             Ok(entries) => entries,
             Err(why) => {
@@ -110,7 +133,8 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
         }
     }
 
-    Ok((files, skipped))
+    let files = files.into_iter().map(|path| FoundFile { path, entry: None }).collect();
+    Ok(SearchResult { files, skipped, seats })
 }
 
 fn is_metadata(name: &str) -> bool {

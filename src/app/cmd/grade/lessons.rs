@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::OnceLock;
 
 use color_eyre::eyre::Result;
-use replab_homework::{ReplayedHandIn, TeacherLesson};
+use replab_homework::{Assignment, ReplayedHandIn, TeacherLesson};
+use replab_scenario::course::{Course, CourseLesson};
 use replab_scenario::released;
 
 pub(super) struct Lessons {
     given: Vec<TeacherLesson>,
     built_in: Vec<BuiltIn>,
+    /// By the name of the lesson.
+    pub assignments: BTreeMap<String, Assignment>,
 }
 
 /// One edition of a built-in lesson. It is parsed when a hand-in may belong to it.
@@ -28,22 +31,59 @@ impl BuiltIn {
 }
 
 impl Lessons {
-    pub fn load(names: &[String]) -> Result<Self> {
-        let mut given: Vec<TeacherLesson> = Vec::new();
-        for name in names {
-            let mut lesson = TeacherLesson::load(name)?;
-            // `--lesson *.toml` may name a student's copy next to its original, whose points count.
-            if let Some(twin) = given.iter_mut().find(|other| other.fingerprint == lesson.fingerprint) {
-                if twin.scenario.script.is_student_copy {
-                    *twin = lesson;
-                }
+    /// The lessons of `--lesson`, and those of the course unless it is the built-in one.
+    pub fn load(names: &[String], course: &Course) -> Result<Self> {
+        let mut sources: Vec<_> = names.iter().map(|name| (name, Some(Assignment::default()))).collect();
+        if course.dir.is_some() {
+            sources.extend(
+                course
+                    .lessons
+                    .iter()
+                    .map(|lesson| (&lesson.source, assignment_in(course, lesson))),
+            );
+        }
+
+        let mut loaded: Vec<(TeacherLesson, Option<Assignment>)> = Vec::new();
+        for (number, (source, assignment)) in sources.into_iter().enumerate() {
+            let mut lesson = TeacherLesson::load(source)?;
+            // A corrected file takes the place of the course's lesson, and must keep its due date.
+            let is_correction = |(other, terms): &&mut (TeacherLesson, Option<Assignment>)| {
+                let is_outside_course = terms.as_ref().is_some_and(|terms| terms.part.is_none());
+                is_outside_course
+                    && other.fingerprint != lesson.fingerprint
+                    && other.scenario.script.title == lesson.scenario.script.title
+            };
+            if number >= names.len()
+                && let Some((_, terms)) = loaded.iter_mut().find(is_correction)
+            {
+                *terms = assignment;
                 continue;
             }
 
-            if given.iter().any(|other| other.name == lesson.name) {
-                lesson.name.clone_from(name);
+            // `--lesson *.toml` may name a student's copy next to its original, whose points count.
+            if let Some((twin, terms)) = loaded
+                .iter_mut()
+                .find(|(other, _)| other.fingerprint == lesson.fingerprint)
+            {
+                if twin.scenario.script.is_student_copy {
+                    *twin = lesson;
+                }
+                *terms = assignment;
+                continue;
             }
 
+            if loaded.iter().any(|(other, _)| other.name == lesson.name) {
+                lesson.name.clone_from(source);
+            }
+            loaded.push((lesson, assignment));
+        }
+
+        let mut given = Vec::new();
+        let mut assignments = BTreeMap::new();
+        for (lesson, assignment) in loaded {
+            if let Some(assignment) = assignment {
+                assignments.insert(lesson.name.clone(), assignment);
+            }
             given.push(lesson);
         }
 
@@ -56,7 +96,11 @@ impl Lessons {
                 parsed: OnceLock::new(),
             })
             .collect();
-        Ok(Self { given, built_in })
+        Ok(Self {
+            given,
+            built_in,
+            assignments,
+        })
     }
 
     /// The lesson to grade a hand-in by: the teacher's file, or else the edition of a built-in lesson that was played.
@@ -98,4 +142,12 @@ impl Lessons {
         columns.extend(editions.into_values());
         columns
     }
+}
+
+fn assignment_in(course: &Course, lesson: &CourseLesson) -> Option<Assignment> {
+    course.is_assigned(lesson).then(|| Assignment {
+        part: Some(lesson.part.clone()),
+        due: lesson.due.clone(),
+        seed: lesson.seed,
+    })
 }

@@ -18,7 +18,7 @@ const STUDENT_VARIABLE: &str = "REPLAB_STUDENT";
 
 /// Where hand-ins are written, and under which name.
 pub(in crate::app) struct AutomaticHandIns {
-    folder: PathBuf,
+    pub folder: PathBuf,
     pub student: String,
 }
 

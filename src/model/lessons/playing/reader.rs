@@ -5,7 +5,7 @@ use crate::cluster::command::Command;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Playback};
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{Jump, MistakeKind, Step, StepProgress};
+use crate::lessons::script::{Bookmark, Jump, MistakeKind, Step, StepProgress};
 
 /// Handles a playback key.
 pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
@@ -14,6 +14,24 @@ pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
         None if key == Playback::Return => resume_lesson(lab),
         None if key == Playback::Leave => leave_lesson(lab),
         None => {}
+    }
+    Vec::new()
+}
+
+/// Continues an attempt from an earlier lab. The chapters before the bookmark don't count as skipped.
+pub fn resume_at_bookmark(lab: &mut Lab, bookmark: &Bookmark) -> Vec<Effect> {
+    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
+        return Vec::new();
+    };
+
+    let script = runner.script_mut();
+    script.restore_results(bookmark);
+
+    let wanted = script.step_of_bookmark(bookmark);
+    let reachable = script.jump_limit().map_or(wanted, |(limit, _)| limit.min(wanted));
+    script.furthest = script.furthest.max(reachable);
+    if reachable > script.navigation_step_index() {
+        runner.jump_to_step(wanted);
     }
     Vec::new()
 }

@@ -56,14 +56,23 @@ pub struct StepRecord {
     pub is_given_up: bool,
 }
 
-/// A step's record, as it is kept until a lesson is resumed in another lab.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedResult {
-    /// The index of the step.
-    pub step: usize,
-    /// The name of the step, which shows whether an edited lesson still has it at that index.
-    pub name: String,
-    pub record: StepRecord,
+impl StepRecord {
+    /// Whether its points are decided.
+    pub fn has_outcome(&self) -> bool {
+        self.outcome() != Self::default()
+    }
+
+    /// The record without the hints, attempts and time, which earn no points.
+    #[must_use]
+    pub fn outcome(&self) -> Self {
+        Self {
+            hints: 0,
+            asked_why: false,
+            attempts: 0,
+            ms: 0,
+            ..*self
+        }
+    }
 }
 
 /// A command of the learner.
@@ -83,6 +92,9 @@ pub struct LearnerRecord {
     pub steps: BTreeMap<usize, StepRecord>,
     /// The step of the attempt in progress, and when that began.
     pub attempt: Option<(usize, Stamp)>,
+    /// If the lesson was resumed, the ID of the lab in which the learner began it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_lab: Option<String>,
     /// When the lesson's end was first reached.
     pub finished_at: Option<Stamp>,
     /// Whether the learner got to the last text, with nothing left to do but to close it.
@@ -111,47 +123,6 @@ impl LearnerRecord {
 }
 
 impl Script {
-    /// The learner's results so far, for resuming the lesson later.
-    pub fn results_to_save(&self) -> Vec<SavedResult> {
-        let mut results = Vec::new();
-        for (at, step) in self.steps.iter().enumerate() {
-            if let Some(record) = self.learner.steps.get(&at) {
-                results.push(SavedResult {
-                    step: at,
-                    name: step.name.clone(),
-                    record: *record,
-                });
-            }
-        }
-        results
-    }
-
-    /// Takes over the results of an earlier lab. A hand-in doesn't, because its recording must show all the work.
-    pub(crate) fn restore_results(&mut self, results: Vec<SavedResult>) {
-        if self.hand_in.is_some() {
-            return;
-        }
-
-        for saved in results {
-            let is_same_step = self.steps.get(saved.step).is_some_and(|step| step.name == saved.name);
-            if !is_same_step {
-                continue;
-            }
-
-            self.learner.steps.insert(saved.step, saved.record);
-            self.hints_taken = self.hints_taken.saturating_add(saved.record.hints);
-
-            let choice_count = self
-                .question_at_step(saved.step)
-                .map_or(0, |question| question.choices.len());
-            if let Some(choice) = saved.record.first_answer
-                && choice < choice_count
-            {
-                self.answers.insert(saved.step, choice);
-            }
-        }
-    }
-
     fn update_record(&mut self, step: usize, change: impl FnOnce(&mut StepRecord)) {
         if self.interactive {
             change(self.learner.steps.entry(step).or_default());

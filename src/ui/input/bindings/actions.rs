@@ -13,7 +13,7 @@ use replab_model::{Lab, LabStage, Model, NodeName};
 
 use crate::input::bindings::next_steps::has_failed;
 use crate::input::keys::{Intent, Key, QuitMode};
-use crate::panels::lesson::sql_answers;
+use crate::panels::lesson::{copy, sql_answers};
 use crate::panels::topology;
 use crate::screen::layout;
 use crate::view::{KeyResult, Panel, View};
@@ -310,6 +310,11 @@ pub fn toggle_mouse_capture(view: &mut View) -> Intent {
 
 pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     // An entry that the user has chosen comes first.
+    if view.journal.is_none()
+        && let Some(intent) = copy::next_shown_command(model, view)
+    {
+        return Ok(Some(intent));
+    }
     if view.journal.is_none()
         && let Some(sql) = sql_answers::to_copy(model)
     {

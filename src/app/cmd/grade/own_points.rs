@@ -1,0 +1,94 @@
+//! A student's points for the start screen. They come from grading the hand-ins, so they are those that the teacher sees.
+//! The result of each file is cached, because replaying a term's hand-ins takes many seconds.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use color_eyre::eyre::Result;
+use replab_runtime::hash::{FNV_BASIS, fnv};
+use replab_scenario::Scenario;
+use replab_scenario::course::Course;
+use serde::{Deserialize, Serialize};
+
+use super::files::find_files;
+use super::grade_file_catching_panics;
+use super::lessons::Lessons;
+use crate::app::paths;
+use crate::app::share::seat;
+
+const CACHE_FILE: &str = "points.json";
+
+/// The best result in a lesson.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct OwnPoints {
+    /// Earned by the due date.
+    pub on_time: u32,
+    /// Including later work.
+    pub all: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CachedResult {
+    student: String,
+    lesson: String,
+    points: OwnPoints,
+}
+
+/// By a hash of the course and of the file's name, size and time. None for a file that has no grade.
+type Cache = BTreeMap<u64, Option<CachedResult>>;
+
+/// The student's points by the name of the lesson. Fails if the folder or a lesson can't be read.
+pub fn own_points(
+    folder: &Path,
+    student: &str,
+    course: &Course,
+    scenarios: &[Scenario],
+) -> Result<BTreeMap<String, OwnPoints>> {
+    let cache_path = paths::xdg_base_dirs()?.cache.join(CACHE_FILE);
+    let mut cached: Cache = serde_json::from_slice(&fs::read(&cache_path).unwrap_or_default()).unwrap_or_default();
+    let course_hash = fnv(FNV_BASIS, format!("{:?} {scenarios:?}", course.lessons).as_bytes());
+
+    let mut results = Cache::new();
+    let mut ungraded = Vec::new();
+    for file in find_files(&[folder.to_owned()])?.files {
+        let version = fs::metadata(&file.path).map(|found| (found.len(), found.modified()));
+        let key = fnv(course_hash, format!("{} {version:?}", file.path.display()).as_bytes());
+        match cached.remove(&key) {
+            Some(result) => _ = results.insert(key, result),
+            None => ungraded.push((key, file)),
+        }
+    }
+
+    if !ungraded.is_empty() {
+        let lessons = Lessons::load(&[], course)?;
+        for (key, file) in ungraded {
+            let result = grade_file_catching_panics(&file, &lessons)
+                .ok()
+                .and_then(|(graded, lesson)| {
+                    Some(CachedResult {
+                        lesson: lesson?.name.clone(),
+                        points: OwnPoints {
+                            on_time: graded.result.points_on_time,
+                            all: graded.result.points(),
+                        },
+                        student: graded.student,
+                    })
+                });
+            results.insert(key, result);
+        }
+        if let Err(error) = fs::write(&cache_path, serde_json::to_vec(&results)?) {
+            tracing::debug!(%error, "the points are not cached");
+        }
+    }
+
+    let mut best: BTreeMap<String, OwnPoints> = BTreeMap::new();
+    // A seat has a folder of its own, but other students may share one.
+    let is_own = |result: &CachedResult| seat::login().is_some() || result.student == student;
+    for result in results.into_values().flatten().filter(is_own) {
+        let points = best.entry(result.lesson).or_default();
+        points.on_time = points.on_time.max(result.points.on_time);
+        points.all = points.all.max(result.points.all);
+    }
+    Ok(best)
+}

@@ -1,0 +1,26 @@
+//! What the teacher has assigned, and to whom.
+
+use std::collections::BTreeMap;
+
+use replab_scenario::course::DueDate;
+
+use crate::AttemptRule;
+
+/// The terms of a lesson that counts towards the total.
+#[derive(Clone, Debug, Default)]
+pub struct Assignment {
+    /// The title of its part of the course; None outside a course.
+    pub part: Option<String>,
+    pub due: Option<DueDate>,
+    /// The seed that a drill must be played with.
+    pub seed: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct GradingRules {
+    pub attempt: AttemptRule,
+    /// By the heading of the lesson's column. If it is empty, every lesson counts.
+    pub assignments: BTreeMap<String, Assignment>,
+    /// The login names that get a row even without a hand-in.
+    pub enrolled: Vec<String>,
+}

@@ -1,0 +1,134 @@
+//! The results of a class as CSV: in full for a spreadsheet, and as points for a course platform's gradebook.
+
+use std::iter::once;
+
+use replab_model::lessons::script::Solver;
+use replab_model::vocabulary::text::{escape_control_chars, joined};
+
+use super::{files, flags};
+use crate::{Grades, LessonResults, Student};
+
+/// Canvas requires these first columns. Moodle lets the teacher choose among any.
+const GRADEBOOK_HEAD: &str = "Student,ID,SIS Login ID,Section";
+
+/// The points earned on time, with a column for each assigned part of the course, or for each lesson outside a course.
+/// It has no row of maximum points, because Moodle would take that for an unknown student.
+pub fn render_gradebook(grades: &Grades, now: jiff::Timestamp) -> String {
+    let mut assigned: Vec<&LessonResults> = grades.lessons.iter().filter(|lesson| lesson.assigned).collect();
+    // The files of `--lesson` come first, wherever the course has them.
+    assigned.sort_by_key(|lesson| grades.lessons.iter().rposition(|other| other.part == lesson.part));
+    let columns = || assigned.chunk_by(|a, b| a.part.is_some() && a.part == b.part);
+
+    let headings =
+        columns().map(|lessons| quoted_without_formulas(lessons[0].part.as_ref().unwrap_or(&lessons[0].lesson)));
+    let mut text = format!("{GRADEBOOK_HEAD},{}\r\n", joined(headings, ","));
+    for student in &grades.students {
+        let login = quoted_without_formulas(student.platform_name.as_ref().unwrap_or(&student.name));
+        let points = columns().map(|lessons| gradebook_cell(student, lessons, now));
+        text += &format!("{login},,{login},,{}\r\n", joined(points, ","));
+    }
+    text
+}
+
+/// Empty if the student hasn't begun and still has time, because a 0 would be posted as a grade.
+fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Timestamp) -> String {
+    let due = lessons[0].due.as_ref().and_then(|due| due.parse().ok());
+    let scores: Vec<_> = lessons
+        .iter()
+        .filter_map(|lesson| student.score_in(&lesson.lesson))
+        .collect();
+    if scores.is_empty() && due > Some(now) {
+        return String::new();
+    }
+    scores.iter().map(|score| score.points_on_time).sum::<u32>().to_string()
+}
+
+/// One row for each student, as RFC 4180 has it. Excel needs the byte order mark to read UTF-8, and would take "2/3"
+/// for a date.
+pub fn render_csv(grades: &Grades, separator: char) -> String {
+    let rows = once(csv_head(grades)).chain(grades.students.iter().map(|student| csv_row(grades, student)));
+
+    let mut text = "\u{feff}".to_owned();
+    for cells in rows {
+        text += &cells.join(&separator.to_string());
+        text += "\r\n";
+    }
+    text
+}
+
+fn csv_head(grades: &Grades) -> Vec<String> {
+    let mut names = vec!["Student".to_owned()];
+    for LessonResults { lesson, max_points, .. } in &grades.lessons {
+        let points = format!("points (of {max_points})");
+        for column in [points.as_str(), "hints", "tasks by the lab", "finished"] {
+            names.push(format!("{lesson}: {column}"));
+        }
+    }
+
+    names.push(format!("Total (of {})", grades.max_points));
+    names.extend(["Flags", "Files", "Platform name", "Platform ID"].map(str::to_owned));
+
+    // Teachers' formulas refer to the positions of the columns above.
+    names.push(format!("Assigned, on time (of {})", grades.max_points_assigned));
+    names.push("Assigned, late".to_owned());
+    names.iter().map(|name| csv_text(name)).collect()
+}
+
+fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
+    let mut cells = vec![csv_text(&student.name)];
+    for lesson in &grades.lessons {
+        let learner = student
+            .result_for(&lesson.lesson)
+            .and_then(|hand_in| hand_in.learner.as_ref());
+        let results = learner.map(|learner| {
+            let score = student.score_in(&lesson.lesson);
+            let finished = if score.is_some_and(|score| score.finished) {
+                "yes"
+            } else {
+                "no"
+            };
+            [
+                learner.points.to_string(),
+                learner.hints.to_string(),
+                learner.count_tasks_solved_by(Solver::Lab).to_string(),
+                finished.to_owned(),
+            ]
+        });
+        // Without a hand-in, the lesson's four cells are empty.
+        cells.extend(results.unwrap_or_default());
+    }
+
+    let flagged = joined(flags(student).map(|(_, flag)| flag.kind.label()), " | ");
+    let files = joined(files(student).map(|(file, _)| file), " | ");
+    cells.extend([
+        student.points.to_string(),
+        csv_text(&flagged),
+        csv_text(&files),
+        csv_text(student.platform_name.as_deref().unwrap_or_default()),
+        csv_text(student.platform_id.as_deref().unwrap_or_default()),
+        student.points_on_time.to_string(),
+        student.points_late.to_string(),
+    ]);
+    cells
+}
+
+/// A quoted cell that a spreadsheet takes as text: an apostrophe precedes what would be a formula, a date, or a number
+/// that loses digits.
+fn csv_text(text: &str) -> String {
+    let is_plain_number = text.len() <= 11 && !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_numeric = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(char::is_alphabetic);
+    let prefix = if is_numeric && !is_plain_number { "'" } else { "" };
+    quoted_without_formulas(&format!("{prefix}{text}"))
+}
+
+/// A spreadsheet that expects the other separator splits the cell there, so each part is guarded.
+fn quoted_without_formulas(text: &str) -> String {
+    let text = escape_control_chars(text);
+    let guarded = text.split_inclusive([',', ';']).map(|part| {
+        let is_formula = part
+            .trim_start_matches([' ', '"'])
+            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        format!("{}{part}", if is_formula { "'" } else { "" })
+    });
+    format!("\"{}\"", guarded.collect::<String>().replace('"', "\"\""))
+}

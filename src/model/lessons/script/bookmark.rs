@@ -1,0 +1,101 @@
+//! Where a learner has left a lesson, and with which results, so that another lab can resume it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::lessons::script::{HandIn, Script, StepRecord};
+
+/// An unfinished attempt at a lesson.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bookmark {
+    /// The ID of the lab in which the attempt began.
+    pub first_lab: String,
+    /// None in the first chapter.
+    pub chapter: Option<String>,
+    /// None unless the lesson is a drill.
+    pub seed: Option<u64>,
+    /// None in self-study.
+    pub hand_in: Option<HandIn>,
+    pub results: Vec<SavedResult>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedResult {
+    /// The index of the step.
+    pub step: usize,
+    /// The name of the step, which shows whether an edited lesson still has it at that index.
+    pub name: String,
+    pub record: StepRecord,
+}
+
+impl Bookmark {
+    /// Whether resuming would differ from starting again.
+    pub fn has_work(&self) -> bool {
+        let is_work = |saved: &SavedResult| saved.record.has_outcome() || saved.record.hints > 0;
+        self.chapter.is_some() || self.results.iter().any(is_work)
+    }
+
+    /// A hand-in resumes only the same student's work on the unchanged lesson, and a drill only the same fault.
+    pub fn fits(&self, script: &Script) -> bool {
+        self.hand_in == script.hand_in && self.seed == script.drill.as_ref().map(|drill| drill.seed)
+    }
+
+    pub fn student(&self) -> Option<&str> {
+        self.hand_in.as_ref().map(|hand_in| hand_in.name.as_str())
+    }
+}
+
+impl Script {
+    /// The learner's position and results. `lab` is the ID of the running lab.
+    pub fn bookmark(&self, lab: &str) -> Bookmark {
+        let save = |(at, record): (&usize, &StepRecord)| {
+            Some(SavedResult {
+                step: *at,
+                name: self.steps.get(*at)?.name.clone(),
+                record: *record,
+            })
+        };
+        let chapter = match self.chapter_of(self.current_index()) {
+            Some((2.., name)) => Some(name.to_owned()),
+            _ => None,
+        };
+
+        Bookmark {
+            first_lab: self.learner.first_lab.as_deref().unwrap_or(lab).to_owned(),
+            chapter,
+            seed: self.drill.as_ref().map(|drill| drill.seed),
+            hand_in: self.hand_in.clone(),
+            results: self.learner.steps.iter().filter_map(save).collect(),
+        }
+    }
+
+    /// The first step of the bookmark's chapter; 0 if the lesson no longer has that chapter.
+    pub fn step_of_bookmark(&self, bookmark: &Bookmark) -> usize {
+        let found = self
+            .chapters()
+            .find(|(_, name)| Some(*name) == bookmark.chapter.as_deref());
+        found.map_or(0, |(at, _)| at)
+    }
+
+    /// Takes over the results of an earlier lab.
+    pub(crate) fn restore_results(&mut self, bookmark: &Bookmark) {
+        self.learner.first_lab = Some(bookmark.first_lab.clone());
+        for saved in &bookmark.results {
+            let is_same_step = self.steps.get(saved.step).is_some_and(|step| step.name == saved.name);
+            if !is_same_step {
+                continue;
+            }
+
+            self.learner.steps.insert(saved.step, saved.record);
+            self.hints_taken = self.hints_taken.saturating_add(saved.record.hints);
+
+            let choice_count = self
+                .question_at_step(saved.step)
+                .map_or(0, |question| question.choices.len());
+            if let Some(choice) = saved.record.first_answer
+                && choice < choice_count
+            {
+                self.answers.insert(saved.step, choice);
+            }
+        }
+    }
+}

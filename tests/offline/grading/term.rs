@@ -1,0 +1,171 @@
+//! Grades over a term: resumed lessons, due dates, and the seats of a hosted class.
+
+use super::*;
+
+const COURSE: &str = " --course .";
+
+/// `hw.toml` is due one minute after the labs of day 10 have started, and lesson 01 is for practice.
+fn desk_with_course(files: &[(&str, Vec<u8>)]) -> Desk {
+    let desk = Desk::new(files);
+    let course = r#"
+        title = "C"
+        part = [
+            { title = "Week 1", lessons = ["hw.toml"], due = 2026-01-10T11:01:00+01:00 },
+            { title = "Practice", lessons = ["01"] },
+        ]
+    "#;
+    fs::write(desk.path().join("course.toml"), course).unwrap();
+    desk
+}
+
+fn answered(choice: usize) -> Lab {
+    let mut lab = Lab::of_file(&copy_of(LESSON).text, true);
+    lab.key(Playback::Answer(choice));
+    lab
+}
+
+fn solve_task(mut lab: Lab, after_ms: u64) -> Lab {
+    lab.key(Playback::Next);
+    lab.wait(after_ms);
+    lab.frozen("s1");
+    lab
+}
+
+/// Resumes the lab of day 1 in its first chapter, and gives the right answer this time.
+fn resumed(earlier: &Lab) -> Lab {
+    let mut lab = Lab::of_file(&copy_of(LESSON).text, true);
+    lab.resume_from(earlier, "lab1");
+    lab.key(Playback::Answer(1));
+    solve_task(lab, 1_000)
+}
+
+fn totals(grades: &Value) -> Value {
+    let students = grades["students"].as_array().unwrap().iter();
+    students
+        .map(|row| json!([row["name"], row["points_on_time"], row["points_late"], row["points"]]))
+        .collect()
+}
+
+#[test]
+fn a_resumed_lesson_is_one_attempt_with_its_first_answers() {
+    for (choice, points) in [(0, 3), (1, 5)] {
+        let first = answered(choice);
+        let desk = Desk::new(&[
+            ("1", hand_in("Ada", 1, &first)),
+            ("2", hand_in("Ada", 2, &resumed(&first))),
+        ]);
+        for rule in ["first", "last", "best", "highest"] {
+            assert_eq!(
+                desk.results(&format!("{HW} --attempt {rule}")),
+                json!([["Ada", points, []]])
+            );
+        }
+    }
+}
+
+#[test]
+fn carried_results_need_the_students_own_earlier_hand_in() {
+    let desk = Desk::new(&[("2", hand_in("Ada", 2, &resumed(&answered(1))))]);
+    let flagged = json!(["Ada", 5, ["unconfirmed_results"]]);
+    assert_eq!(desk.results(HW)[0], flagged);
+
+    for (name, choice) in [("Ada", 0), ("Ben", 1)] {
+        desk.add("1", &hand_in(name, 1, &answered(choice)));
+        assert_eq!(desk.results(HW)[0], flagged);
+    }
+}
+
+#[test]
+fn each_point_counts_by_the_moment_at_which_it_was_earned() {
+    for (task_ms, expected) in [(59_000, json!([["Ada", 5, 0, 5]])), (61_000, json!([["Ada", 2, 3, 5]]))] {
+        let desk = desk_with_course(&[("1", hand_in("Ada", 10, &solve_task(answered(1), task_ms)))]);
+        assert_eq!(totals(&desk.grades(COURSE)), expected);
+    }
+}
+
+#[test]
+fn neither_a_sleeping_laptop_nor_a_corrected_file_moves_the_due_date() {
+    let mut lab = answered(1);
+    lab.msg(Msg::Slept(3_600_000));
+    let desk = desk_with_course(&[("1", hand_in("Ada", 10, &solve_task(lab, 1_000)))]);
+    fs::write(desk.path().join("corrected.toml"), LESSON.replace("So.", "Thus.")).unwrap();
+    for options in ["", " --lesson corrected.toml"] {
+        let grades = desk.grades(&format!("{COURSE}{options}"));
+        assert_eq!(totals(&grades), json!([["Ada", 2, 3, 5]]));
+        assert_eq!(grades["max_points_assigned"], 5);
+    }
+}
+
+#[test]
+fn the_gradebook_has_no_zero_for_a_part_that_is_not_due_yet() {
+    let desk = desk_with_course(&[("1", played("Ada", 1, 1))]);
+    let path = desk.path().join("course.toml");
+    let course = fs::read_to_string(&path).unwrap();
+    fs::write(path, course.replace("[\"01\"]", "[\"01\"], due = 9000-01-01T00:00:00Z")).unwrap();
+    desk.grades(&format!("{COURSE} --gradebook book.csv"));
+    assert!(
+        fs::read_to_string(desk.path().join("book.csv"))
+            .unwrap()
+            .ends_with(",,5,\r\n")
+    );
+}
+
+#[test]
+fn work_after_the_due_date_neither_adds_nor_removes_points() {
+    let desk = desk_with_course(&[
+        ("a1", hand_in("Ada", 1, &answered(1))),
+        ("a2", hand_in("Ada", 11, &resumed(&answered(1)))),
+        ("b1", played("Ben", 2, 1)),
+        ("b2", hand_in("Ben", 12, &answered(0))),
+        ("c1", played("Cleo", 13, 1)),
+    ]);
+    let grades = desk.grades(COURSE);
+    assert_eq!(
+        totals(&grades),
+        json!([["Ada", 2, 3, 5], ["Ben", 5, 0, 0], ["Cleo", 0, 5, 5]])
+    );
+    assert_eq!(grades["students"][1]["scores"][0]["finished"], true);
+    assert_eq!(grades["max_points_assigned"], 5);
+    assert!(grades["max_points"].as_u64() > Some(5));
+}
+
+#[test]
+fn every_seat_but_the_teachers_has_a_row_and_playing_again_is_normal() {
+    let desk = desk_with_course(&[
+        ("ada.replab-seat/1", played("ada", 1, 0)),
+        ("ada.replab-seat/2", played("ada", 2, 1)),
+        ("prof.replab-seat/1", played("prof", 3, 1)),
+    ]);
+    for empty in ["0042.replab-seat", "ada.replab-seat/nobody.replab-seat"] {
+        fs::create_dir(desk.path().join("in").join(empty)).unwrap();
+    }
+
+    let grades = desk.grades(&format!(
+        "{COURSE} --attempt highest --exclude Prof,tutor --gradebook book.csv"
+    ));
+    assert_eq!(grades["lessons"][0]["questions"][0]["answered"], 1);
+    assert_eq!(
+        grades["students"][1]["hand_ins"][1]["flags"][0]["needs_attention"],
+        false
+    );
+    assert_eq!(
+        fs::read_to_string(desk.path().join("book.csv")).unwrap(),
+        "Student,ID,SIS Login ID,Section,\"Week 1\"\r\n\"0042\",,\"0042\",,0\r\n\"ada\",,\"ada\",,5\r\n"
+    );
+}
+
+#[test]
+fn a_drill_with_another_fault_than_the_courses_is_flagged() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/e77a63f5/homework");
+    let desk = Desk::new(&[("1", fs::read(released.join("drill.replab")).unwrap())]);
+    fs::copy(released.join("course/02-reports.toml"), desk.path().join("hw.toml")).unwrap();
+    let played_seed = desk.grades(HW)["students"][0]["hand_ins"][0]["learner"]["drill"]["seed"]
+        .as_u64()
+        .unwrap();
+
+    for (seed, flags) in [(played_seed, json!([])), (played_seed + 1, json!(["other_seed"]))] {
+        let course = format!("title = 'C'\npart = [{{ title = 'P', lessons = ['hw.toml'], seed = {seed} }}]");
+        fs::write(desk.path().join("course.toml"), course).unwrap();
+        assert_eq!(desk.results(COURSE)[0][2], flags);
+    }
+}
