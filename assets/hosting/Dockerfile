@@ -58,6 +58,7 @@ RUN export DEBIAN_FRONTEND=noninteractive \
 
 COPY assets/hosting/hub /usr/local/lib/replab/hub
 COPY assets/hosting/seat /usr/local/lib/replab/seat
+COPY docs/cheat-sheet.md docs/checklist.md assets/checks.sql /usr/local/lib/replab/seat/
 RUN chmod -R a+rX /usr/local/lib/replab \
  && cp /usr/local/lib/replab/hub/pam.conf /etc/pam.d/jupyterhub \
  && sh /usr/local/lib/replab/seat/build-page.sh

@@ -9,9 +9,12 @@ services:
     entrypoint: [tini, --, /opt/jupyterhub/bin/jupyterhub, -f, /usr/local/lib/replab/hub/jupyterhub_config.py]
     # The hub starts the seats through Docker's socket. No seat gets that.
     user: root
+    # SELinux would block that socket.
+    security_opt: ["label=disable"]
     working_dir: /
     environment:
       HOME: /root
+      TEACHERS: ${TEACHERS:-}
       MAX_SEATS: ${MAX_SEATS:-30}
       SEAT_MEMORY_MB: ${SEAT_MEMORY_MB:-512}
       SEAT_CPUS: ${SEAT_CPUS:-1}
@@ -28,6 +31,17 @@ services:
     # The hub stops all seats before it ends, one after another.
     stop_grace_period: 15m
 
+  # `docker compose run --rm enrol`
+  enrol:
+    image: ${IMAGE:-replab-class}
+    profiles: [enrol]
+    entrypoint: [python3, /usr/local/lib/replab/hub/enrol.py]
+    user: root
+    network_mode: none
+    security_opt: ["label=disable"]
+    volumes:
+      - ${CLASS:-./class}:/class
+
   # `docker compose run --rm grade`
   grade:
     image: ${IMAGE:-replab-class}
@@ -35,10 +49,12 @@ services:
     entrypoint: [sh, /usr/local/lib/replab/hub/grade.sh]
     network_mode: none
     cap_drop: [ALL]
+    environment:
+      TEACHERS: ${TEACHERS:-}
     volumes:
-      - ${CLASS:-./class}/hand-ins:/hand-ins:ro
-      - ${CLASS:-./class}/course:/course:ro
-      - ${CLASS:-./class}/grades:/grades
+      - ${CLASS:-./class}/hand-ins:/hand-ins:ro,z
+      - ${CLASS:-./class}/course:/course:ro,z
+      - ${CLASS:-./class}/grades:/grades:z
 
 networks:
   # Seats have no route out, and the server itself has no address in their network.

@@ -3,8 +3,11 @@
 mod class;
 mod image;
 mod kubernetes;
+mod page;
 mod settings;
 mod students;
+mod teacher;
+mod term;
 
 use std::path::Path;
 

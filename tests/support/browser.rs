@@ -20,6 +20,8 @@ pub struct Browser {
     child: Child,
     answers: BufReader<ChildStdout>,
     calls: u64,
+    /// How often a page has asked before it was left. The answer is always yes.
+    pub leave_prompts: usize,
     session: Value,
     ignored_path: Option<&'static str>,
     _home: tempfile::TempDir,
@@ -47,6 +49,7 @@ impl Browser {
             child,
             answers,
             calls: 0,
+            leave_prompts: 0,
             session: Value::Null,
             ignored_path: None,
             _home: home,
@@ -55,6 +58,7 @@ impl Browser {
         browser.session =
             browser.call("Target.attachToTarget", json!({"targetId": tab, "flatten": true}))["sessionId"].take();
         browser.call("Runtime.enable", json!({}));
+        browser.call("Page.enable", json!({}));
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         browser.call("Emulation.setDeviceMetricsOverride", size);
         browser
@@ -65,9 +69,8 @@ impl Browser {
         self.ignored_path = Some(path);
     }
 
-    /// The result of a method; null if it failed, as it does while a page loads. An error in a page's script fails the
-    /// test.
-    pub fn call(&mut self, method: &str, params: Value) -> Value {
+    /// Returns the ID of the call.
+    fn send(&mut self, method: &str, params: Value) -> u64 {
         self.calls += 1;
         let mut order = json!({"id": self.calls, "method": method, "params": params});
         if !self.session.is_null() {
@@ -81,7 +84,13 @@ impl Browser {
                 .unwrap()
                 .write_all(format!("{order}\0").as_bytes()),
         );
+        self.calls
+    }
 
+    /// The result of a method; null if it failed, as it does while a page loads. An error in a page's script fails the
+    /// test.
+    pub fn call(&mut self, method: &str, params: Value) -> Value {
+        let id = self.send(method, params);
         loop {
             let mut bytes = Vec::new();
             self.answers.read_until(0, &mut bytes).unwrap();
@@ -98,7 +107,12 @@ impl Browser {
                     "{details}"
                 );
             }
-            if answer["id"] == self.calls {
+            if answer["method"] == "Page.javascriptDialogOpening" {
+                assert_eq!(answer["params"]["type"], "beforeunload", "{answer}");
+                self.leave_prompts += 1;
+                self.send("Page.handleJavaScriptDialog", json!({"accept": true}));
+            }
+            if answer["id"] == id {
                 return answer["result"].take();
             }
         }

@@ -1,6 +1,12 @@
 # Grades the hand-ins of all seats. Arguments are further options of `replab grade`.
 if [ -e /course/course.toml ]; then export REPLAB_COURSE=/course; fi
 
+# Without this, the students of a restored copy would get no points.
+if [ -n "$(find /hand-ins -not -readable -not -uid "$(id -u)" -not -name lost+found -print -quit 2>/dev/null)" ]; then
+  echo "Some hand-ins belong to another user, as after a restore. Start or restart the hub, which repairs that." >&2
+  exit 2
+fi
+
 if [ -z "$(find /hand-ins -type f -print -quit)" ]; then
   echo "There are no hand-ins yet. A seat writes one as soon as its student opens a lesson." >&2
   exit 2
@@ -8,5 +14,6 @@ fi
 
 # Each opening of a lesson leaves a hand-in, so the last one may be only a look at its first page.
 case " $* " in *" --attempt"*) ;; *) set -- --attempt highest "$@" ;; esac
+case " $* " in *" --gradebook"*) ;; *) set -- --gradebook /grades/gradebook.csv "$@" ;; esac
 
-exec replab grade /hand-ins --report /grades/grades.csv --report /grades/grades.html "$@"
+exec replab grade /hand-ins --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"

@@ -4,20 +4,21 @@ import os
 import runpy
 import shutil
 import socket
-import subprocess
 import sys
 from pathlib import Path
 
 import docker
-from jupyterhub.auth import PAMAuthenticator
+from jupyterhub.spawner import Spawner
 from tornado.web import HTTPError
+from traitlets.config import Config
 
 sys.path.insert(0, str(Path(__file__).parent))
+import folders
 import settings
-from settings import CLASS, COURSE, STUDENTS, SettingError
-from students.accounts import read_passwords
+from login import StudentsAuthenticator
+from settings import CLASS, COURSE, STUDENTS, SettingError, warn
+from students.watched_list import WatchedList
 
-SEAT_UID = 1000
 MIB = 1024 * 1024
 # A seat's writer pauses below this much free space, so that progress and hand-ins can still be saved.
 DISK_FLOOR_MIB = 1024
@@ -26,47 +27,35 @@ LAB_MIB = 256
 OWN_CONFIG = CLASS / "jupyterhub_config.py"
 
 
-class StudentsAuthenticator(PAMAuthenticator):
-    """PAM with the password file of pam.conf. Students have no account in the hub's container."""
-
-    def system_user_exists(self, user):
-        return True
-
-    def authenticate(self, handler, data):
-        return super().authenticate(handler, {**data, "username": data["username"].strip().lower()})
-
-
-def warn(message: str) -> None:
-    print(f"Warning: {message}", file=sys.stderr, flush=True)
-
-
-def configure_login(c):
-    passwords = read_passwords(STUDENTS, warn)
-    plain = "".join(f"{password}\n" for password in passwords.values())
-    hashes = subprocess.check_output(["openssl", "passwd", "-6", "-stdin"], input=plain, text=True).split()
-    lines = [f"{name}:{hashed}\n" for name, hashed in zip(passwords, hashes, strict=True)]
-    Path("/run/students.passwd").write_text("".join(lines))
-
+def configure_login(c: Config) -> None:
+    StudentsAuthenticator.students = WatchedList(STUDENTS, warn)
     c.JupyterHub.authenticator_class = StudentsAuthenticator
     c.PAMAuthenticator.service = "jupyterhub"
-    c.Authenticator.allowed_users = set(passwords)
     c.Authenticator.allow_existing_users = False
-    # That also revokes the API tokens of students who have left the list.
-    c.Authenticator.blocked_users = {home.name for home in (CLASS / "homes").iterdir()} - set(passwords)
+
+    for teacher in set(settings.teachers()) - set(StudentsAuthenticator.students.passwords):
+        warn(f"TEACHERS names {teacher}, who has no account in students.csv.")
 
 
-def configure_hub(c):
+def configure_teachers(c: Config) -> None:
+    # A student's seat can serve any page under the hub's address, and that page would have its visitor's rights.
+    scopes = ["admin-ui", "list:users", "read:users:activity", "read:servers", "delete:servers"]
+    c.JupyterHub.load_roles.append({"name": "class-teacher", "scopes": scopes, "users": settings.teachers()})
+
+
+def configure_hub(c: Config) -> None:
     state = CLASS / "hub"
     state.mkdir(mode=0o700, exist_ok=True)
     c.JupyterHub.db_url = f"sqlite:///{state}/jupyterhub.sqlite"
-    # Each start logs everybody out, so that a changed password takes effect.
+    # Each start logs everybody out, because a password may have changed while the hub was down.
     c.JupyterHub.cookie_secret = os.urandom(32)
     c.JupyterHub.upgrade_db = True
     # A pid file that outlives the container would name some other process.
     c.ConfigurableHTTPProxy.pid_file = "/dev/shm/proxy.pid"
 
-    # With any authenticator, a name must be safe as the name of a folder.
-    c.Authenticator.username_pattern = r"\w[^/:]*$"
+    c.Authenticator.username_pattern = settings.USERNAME_PATTERN
+    # Otherwise a terminal in another tab would keep working.
+    c.JupyterHub.shutdown_on_logout = True
 
     c.JupyterHub.hub_ip = "0.0.0.0"
     c.JupyterHub.hub_connect_ip = "hub"
@@ -78,7 +67,7 @@ def configure_hub(c):
         c.JupyterHub.ssl_cert, c.JupyterHub.ssl_key = map(str, files)
 
 
-def configure_culler(c, idle_seconds):
+def configure_culler(c: Config, idle_seconds: int) -> None:
     interval = max(1, min(60, idle_seconds // 4))
     # The hub learns of a seat's traffic only when it asks its proxy.
     c.JupyterHub.last_activity_interval = interval
@@ -89,7 +78,7 @@ def configure_culler(c, idle_seconds):
     c.JupyterHub.load_roles = [{"name": "culler", "scopes": scopes, "services": ["culler"]}]
 
 
-def configure_seats(c, idle_seconds):
+def configure_seats(c: Config, idle_seconds: int) -> None:
     # Seats get the hub's own image and network. Their folders need the paths that the Docker engine sees.
     engine = docker.from_env()
     hub = engine.containers.get(socket.gethostname()).attrs
@@ -97,16 +86,18 @@ def configure_seats(c, idle_seconds):
     class_on_host = next(mount["Source"] for mount in hub["Mounts"] if mount["Destination"] == str(CLASS))
 
     c.JupyterHub.spawner_class = "docker"
-    c.DockerSpawner.image = hub["Image"]
+    # With containerd's image store, the image's ID doesn't survive a rebuild.
+    c.DockerSpawner.image = hub["Config"]["Image"]
     c.DockerSpawner.pull_policy = "skip"
     c.DockerSpawner.prefix = f"{project}-seat"
     c.DockerSpawner.network_name = f"{project}_seats"
     c.DockerSpawner.use_internal_ip = True
     c.DockerSpawner.remove = True
+    # Under SELinux, "z" lets containers use a folder.
     c.DockerSpawner.volumes = {
-        class_on_host + "/homes/{raw_username}": "/home/student",
-        class_on_host + "/hand-ins/{raw_username}.replab-seat": "/hand-ins",
-        class_on_host + "/course": {"bind": "/course", "mode": "ro"},
+        class_on_host + "/homes/{raw_username}": {"bind": "/home/student", "mode": "rw,z"},
+        class_on_host + "/hand-ins/{raw_username}.replab-seat": {"bind": "/hand-ins", "mode": "rw,z"},
+        class_on_host + "/course": {"bind": "/course", "mode": "ro,z"},
     }
 
     memory_bytes = settings.number("SEAT_MEMORY_MB", 256) * MIB
@@ -127,50 +118,44 @@ def configure_seats(c, idle_seconds):
         "REPLAB_DISK_FLOOR": f"{DISK_FLOOR_MIB}MB",
         "SEAT_IDLE_SECONDS": str(idle_seconds),
         "SEAT_OPTIONS": settings.seat_options(),
+        "TEACHERS": ",".join(settings.teachers()),
     }
+    # A seat that has crashed can start again only after the hub has noticed.
+    c.Spawner.poll_interval = 10
     c.Spawner.pre_spawn_hook = prepare_seat
     # A whole class may log in at once.
     c.Spawner.start_timeout = 180
     c.Spawner.http_timeout = 180
 
 
-def prepare_seat(spawner):
-    if shutil.disk_usage(CLASS / "homes").free < (DISK_FLOOR_MIB + LAB_MIB) * MIB:
+def prepare_seat(spawner: Spawner) -> None:
+    if shutil.disk_usage(folders.HOMES).free < (DISK_FLOOR_MIB + LAB_MIB) * MIB:
         message = "The server's disk is full, so your seat can't start. Your work is safe. Please tell your teacher."
         error = HTTPError(503, message)
         # Otherwise the student would see only a general message.
         error.jupyterhub_message = message
         raise error
 
-    name = spawner.user.name
-    create_folder(CLASS / "homes" / name, SEAT_UID, 0o700)
-    # `replab grade` takes the student's name from such a folder, and not from the files in it.
-    create_folder(CLASS / "hand-ins" / f"{name}.replab-seat", SEAT_UID, 0o700)
+    folders.prepare_student(spawner.user.name)
 
 
-def create_folder(path, uid, mode):
-    path.mkdir(exist_ok=True)
-    path.chmod(mode)
-    os.chown(path, uid, -1)
-
-
-def load_own_config(c):
+def load_own_config(c: Config) -> None:
     try:
         runpy.run_path(str(OWN_CONFIG), {"c": c, "get_config": lambda: c})
     except Exception as error:
         raise SettingError(f"{OWN_CONFIG.name} in the class folder has an error: {error!r}") from None
 
 
-def configure(c):
+def configure(c: Config) -> None:
     teacher_uid = CLASS.stat().st_uid
     if not COURSE.exists():
-        create_folder(COURSE, teacher_uid, 0o755)
-    for name in ["homes", "hand-ins", "grades"]:
-        create_folder(CLASS / name, SEAT_UID, 0o755)
+        folders.create_folder(COURSE, teacher_uid, 0o755)
+    folders.prepare_class()
 
     idle_seconds = round(settings.number("IDLE_MINUTES", 0.1, float) * 60)
     configure_hub(c)
     configure_culler(c, idle_seconds)
+    configure_teachers(c)
     configure_seats(c, idle_seconds)
 
     # The teacher's own file may change anything, and may choose another authenticator.
@@ -181,7 +166,7 @@ def configure(c):
 
 
 try:
-    configure(get_config())  # noqa: F821
+    configure(get_config())  # type: ignore[name-defined]  # noqa: F821
 except (SettingError, OSError, docker.errors.DockerException) as error:
     print(f"The hub can't start. {error}", file=sys.stderr, flush=True)
     # JupyterHub would follow any exception with a traceback.

@@ -2,20 +2,37 @@
 
 import math
 import os
+import re
 import stat
 import subprocess
+import sys
 from pathlib import Path
 
 CLASS = Path("/class")
 COURSE = CLASS / "course"
 STUDENTS = CLASS / "students.csv"
+# With any authenticator, a name must be safe as the name of a folder.
+USERNAME_PATTERN = r"\w[^/:]*$"
 
 
 class SettingError(Exception):
     """The text says what is wrong, and what to do."""
 
 
-def number(name, minimum, kind=int):
+def warn(message: str) -> None:
+    print(f"Warning: {message}", file=sys.stderr, flush=True)
+
+
+def teachers() -> list[str]:
+    """The login names in TEACHERS, which an older compose.yaml doesn't set."""
+    names = [name.strip().lower() for name in os.environ.get("TEACHERS", "").split(",") if name.strip()]
+    for name in names:
+        if not re.match(USERNAME_PATTERN, name) or re.search(r"[\s;]", name):
+            raise SettingError(f"TEACHERS has {name!r}. Set it to login names that are separated by commas.")
+    return sorted(set(names))
+
+
+def number(name: str, minimum: float, kind: type[int] | type[float] = int) -> float:
     """The value of a numeric variable."""
     text = os.environ[name]
     try:
@@ -29,7 +46,7 @@ def number(name, minimum, kind=int):
     return value
 
 
-def tls_files():
+def tls_files() -> tuple[Path, Path] | None:
     """The paths of the certificate and its key, or None without TLS."""
     files = CLASS / "tls.crt", CLASS / "tls.key"
     missing = [file.name for file in files if not file.is_file()]
@@ -38,7 +55,7 @@ def tls_files():
     return None if missing else files
 
 
-def seat_options():
+def seat_options() -> str:
     """The options of a seat's start screen. replab must accept them, and the course with them."""
     options = os.environ["SEAT_OPTIONS"]
     run_replab([*options.split(), "--quiet", "schema"], f"replab refuses SEAT_OPTIONS={options}")
@@ -52,13 +69,15 @@ def seat_options():
     return options
 
 
-def run_replab(args, problem):
+def run_replab(args: list[str], problem: str) -> None:
     result = subprocess.run(["replab", *args], capture_output=True, text=True, check=False)
     if result.returncode != 0:
         raise SettingError(f"{problem}:\n{result.stdout}{result.stderr}")
 
 
-def check_readable_by_seats(folder):
+def check_readable_by_seats(folder: Path) -> None:
     for path in [folder, *folder.rglob("*.toml")]:
         if not path.stat().st_mode & stat.S_IROTH:
-            raise SettingError(f"Seats may not read {path.relative_to(CLASS)}. In the class folder, run: chmod -R a+rX course")
+            raise SettingError(
+                f"Seats may not read {path.relative_to(CLASS)}. In the class folder, run: chmod -R a+rX course"
+            )

@@ -8,6 +8,8 @@ hub:
       authenticator_class: generic-oauth
       # After a seat was stopped, a reload starts it again.
       implicit_spawn_seconds: 1
+      # Otherwise a terminal in another tab would keep working.
+      shutdown_on_logout: true
     KubeSpawner:
       pod_security_context:
         runAsNonRoot: true
@@ -37,6 +39,7 @@ singleuser:
   extraEnv:
     SEAT_IDLE_SECONDS: "1800"
     SEAT_OPTIONS: ""
+    TEACHERS: ""
 
   storage:
     capacity: 2Gi

@@ -8,7 +8,6 @@ cat <<'TEXT'
 This is a shell in your seat.
   replab                       opens the start screen again
   replab --join ADDRESS/WORD   opens it, and joins your teacher's class
-To log out, open /hub/logout on this site.
 
 TEXT
 exec bash

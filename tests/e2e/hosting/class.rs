@@ -54,7 +54,7 @@ pub(super) fn finish_quiz(tab: &Tab, answer: &str) {
     tab.until_text("Finished");
 }
 
-fn grade(class: &Class) -> Value {
+pub(super) fn grade(class: &Class) -> Value {
     points(&output_of(
         &mut class.compose(&["run", "--rm", "-T", "grade", "--json"]),
     ))
@@ -225,11 +225,11 @@ fn work_survives_a_new_login_the_hub_and_the_culler() {
     // The tab stays open, with a lab whose clock keeps running.
     open_lesson(&ada, "2");
     wait_until("the idle seat is stopped", || !class.has_seat("ada"));
-    ada.reload();
+    ada.reconnect();
     ada.until_text("1 of 2 played");
 
     assert_eq!(in_seat(&class, "ada", "ls .local/state/replab/labs"), "");
-    assert_eq!(grade(&class), json!([["ada", 1]]));
+    assert_eq!(grade(&class), json!([["ada", 1], ["ben", 0]]));
 }
 
 #[lab_test]
@@ -266,30 +266,4 @@ fn restart_applies_a_new_list_of_students() {
 
     output_of(&mut class.compose(&["stop"]));
     assert_eq!(grade(&class), json!([["ada", 1], [LATECOMER, 0]]));
-}
-
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
-fn seat_joins_the_teachers_class() {
-    let Some((env, image)) = env_and_image("class") else {
-        return;
-    };
-    let class = Class::new(env.path(), &image, &["teacher", "ada"]);
-    class.up();
-
-    let teacher = class.log_in("teacher");
-    teacher.run_in_shell(r#"replab class --share "$(hostname -i)""#);
-    let address = teacher.until("the address", |screen| {
-        let line = screen
-            .lines()
-            .find(|line| line.contains("http://") && line.contains(" · "))?;
-        Some(line.split_once("http://")?.1.split_once(" · ")?.0.to_owned())
-    });
-
-    let ada = class.log_in("ada");
-    ada.run_in_shell(&format!("replab --join {address}"));
-    open_lesson(&ada, "41");
-    ada.until_text("pair 1");
-    teacher.keys("\t");
-    teacher.until_text("41-commits-hang");
 }

@@ -17,11 +17,8 @@ const MISTAKES: [(Mistake, &str); 10] = [
     (Mistake::Variable("SEAT_CPUS", "0"), "SEAT_CPUS"),
     (Mistake::Variable("SEAT_OPTIONS", "--alow-shell"), "--allow-shell"),
     (Mistake::File("students.csv", b""), "students.csv"),
-    (Mistake::File("students.csv", b"ada,password-1\nben\n"), "line 2"),
-    (
-        Mistake::File("students.csv", b"ada,password-1\nAda,password-2\n"),
-        "line 2",
-    ),
+    (Mistake::File("students.csv", b"ada\nben\n"), "enrol"),
+    (Mistake::Variable("TEACHERS", "ada;ben"), "TEACHERS"),
     (Mistake::File("students.csv", b"ada,p\xe4ssword-1\n"), "UTF-8"),
     (Mistake::File("tls.crt", b""), "tls.key"),
     (Mistake::File("course/quiz.toml", QUIZ.as_bytes()), "course.toml"),

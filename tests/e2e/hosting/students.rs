@@ -17,7 +17,7 @@ fn student_lists_give_the_right_accounts() {
 
     output_of(
         Command::new("python3")
-            .args(["-B", "-m", "unittest", "test_students"])
+            .args(["-B", "-m", "unittest", "test_students", "test_enrolment"])
             .current_dir(repository_file("tests/hosting/hub"))
             .env("PYTHONPATH", repository_file("assets/hosting/hub")),
     );

@@ -62,29 +62,52 @@ ACCEPTED: list[tuple[str, dict[str, str], list[int]]] = [
     ("Name;Password\nada;ada's pass, wörd\nben,pw-ben-123", {**BOTH, "ada": "ada's pass, wörd"}, []),
     ("ada,pw;ada-123", {"ada": "pw;ada-123"}, []),
     ('ada;"pw;""a,d94f15f5ef8b"', {"ada": 'pw;"a,d94f15f5ef8b'}, []),
+    # Further columns are ignored.
+    ("\ufeffada;pw-ada-123;Group A\nben;pw-ben-123;Group B\n", BOTH, [1]),
+    ('Name;Password;\nada;pw-ada-123;"ill\nuntil;November"\nben;pw-ben-123;', BOTH, []),
+    ("ada,12345678", {"ada": "12345678"}, [1]),
+    ("Password;Username\npw-ada-123;ada\npw-ben-123;ben", BOTH, []),
+    ("DB II;;\nName;Login;Password;\nLovelace, Ada;ada;pw-ada-123\n;ben;pw-ben-123;late", BOTH, []),
+    ('Student,ID,SIS Login ID,Section,Password\n"Lovelace, Ada",7,ada,A,pw-ada-123\nB,8,ben,,pw-ben-123', BOTH, []),
+    ("First name,Last name,Email address,Password\nAda,L,a@b.example,pw-ada-123", {"a@b.example": "pw-ada-123"}, []),
+]
+
+# Ada and Ben keep their accounts. Each list has a pattern for its warning.
+BAD_LINES = [
+    (ROWS + "cleo;;Tutorial A\n", "line 3: the password's cell is empty"),
+    (ROWS + "cleo\n", "line 3: the password's cell is empty"),
+    (ROWS + ";pw-cleo-123;Tutorial A\n", "line 3: the login name's cell is empty"),
+    ("Name;;Password\ncleo;Tutorial A;\n" + ROWS, "line 2: the password's cell is empty"),
+    ("Name;Password;Group\ncleo;;Tutorial A\n" + ROWS, "line 2: the password's cell is empty"),
+    ("Name;Password;Group\ncleo,pw-cleo-123\n" + ROWS, "line 2: .* same columns"),
+    ("Name;Password\ncleo;secret123;more\n" + ROWS, "line 2: .* more columns"),
+    (ROWS + "cleo;CS101-001;Cleo\ndan;CS101-001;Dan", "line 3: .* which column"),
+    (ROWS + 'cleo;"pw-cleo\n123"', "line 3: .* line break"),
+    ("teacher;pw-teachercleo,d94f15f5ef8b\n" + ROWS, "line 1: two students"),
+    (ROWS + 'cleo;"pw-cleo-123;Group A\n', "line 3: a quote"),
+    (ROWS + "cleo,pw-cleo-123;Group A\n", "line 3: .* another column"),
+    ("Name,Password\ncleo\tmore,pw-cleo-123\n" + ROWS, "line 2: .* another column"),
+    ("Lovelace, Ada;pw-ada-123\n" + ROWS, "line 1: .* another column"),
+    (ROWS + "cleo;Tutorial A;pw-cleo-123\n", "line 3: .* which column"),
+    (ROWS + "cleo;s1234567;correct horse\n", "line 3: .* which column"),
+    ("Name;Password\n" + ROWS + "Password;Username\npw-cleo-123;cleopatra", "line 4: .* other columns"),
+    ("Databases II\n" + ROWS, "line 1: a login name"),
+    (ROWS + "pw-cleo-123;cleo\n", "line 3: .* at least 8"),
+    (ROWS + "jürgen;pw-jm-1234\n", "line 3: a login name"),
+    (ROWS + "Ada;pw-ada-456\n", "line 3: .* twice"),
 ]
 
 # Each list has a pattern for its error.
 REFUSED = [
     ("", "lists nobody"),
     ("Username;Password\n", "lists nobody"),
-    ("ada;;Tutorial A\n", "line 1: the password's cell is empty"),
-    ("Name;;Password\nada;Tutorial A;\n", "line 2: the password's cell is empty"),
-    (ROWS + ";pw-cleo-123;Tutorial A\n", "line 3: the login name's cell is empty"),
-    ("\ufeffada;pw-ada-123;Group A\nben;pw-ben-123;Group B\n", "line 1: .* more than two columns"),
-    ("teacher;pw-teacherada,d94f15f5ef8b\nben,854dfd19d161\n", "line 1: two students"),
-    ('ada;"pw-ada-123;Group A\n', "line 1: a quote"),
-    (ROWS + "cleo,pw-cleo-123;Group A\n", "line 3: .* another column"),
-    ("Name,Password\nada\tmore,pw-ada-123\n", "line 2: .* another column"),
-    ("Lovelace, Ada;pw-ada-123\n", "line 1: .* another column"),
+    ("ada;;Tutorial A\n", "lists nobody"),
+    ("Login;Major\nada;Mathematics", "line 1: .* no password column"),
+    ("Course;Databases\nSurname;Login\nLovelace;ada.lovelace", "line 2: .* no password column"),
+    ("PK\x03\x04\x00", "not a text file"),
     ("Vorname;Nachname\nAda;Lovelace\n", "line 1: .* no password column"),
-    ("Password;Username\npw-ada-123;lovelace\n", "line 1: .* exactly two columns"),
-    ("Name;Group;Password\nada;Tutorial A;\n", "line 1: .* exactly two columns"),
-    ("Name;Password\n" + ROWS + "Password;Username\n", "line 4: .* second column"),
-    ("Databases II\n" + ROWS, "line 1: .* title or a header, delete it"),
-    (ROWS + "pw-cleo-123;cleo\n", "line 3: .* at least 8"),
-    (ROWS + "jürgen;pw-jm-1234\n", "line 3: a login name"),
-    (ROWS + "Ada;pw-ada-456\n", "line 3: .* twice"),
+    ("Databases II\nVorname;Nachname\nAda;Lovelace\n", "line 2: .* no password column"),
+    ("Vorname;Nachname;Passwort\nAda;Lovelace;pw-ada-123\n", "line 1: .* which column"),
 ]
 
 
@@ -121,3 +144,17 @@ class StudentLists(unittest.TestCase):
                 with self.assertRaisesRegex(SettingError, pattern) as refusal:
                     read(text)
                 self.assertNotIn("pw-", str(refusal.exception))
+
+    def test_a_bad_line_locks_nobody_else_out(self) -> None:
+        for text, pattern in BAD_LINES:
+            with self.subTest(text):
+                passwords, warnings = read(text)
+                self.assertEqual(passwords, BOTH)
+                self.assertRegex(warnings, pattern)
+                self.assertNotIn("pw-", warnings)
+
+    def test_windows_encoding_matters_only_in_a_password(self) -> None:
+        text = "Nombre;Usuario;Contraseña\nJosé;ada;pw-ada-123\nBen;ben;pw-bén-123\n"
+        passwords, warnings = read(text, "cp1252")
+        self.assertEqual(passwords, {"ada": "pw-ada-123"})
+        self.assertRegex(warnings, "line 3: .* UTF-8")

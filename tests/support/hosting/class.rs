@@ -20,6 +20,8 @@ pub struct Class {
     dir: PathBuf,
     image: String,
     port: u16,
+    /// Where Docker finds Compose 2; empty if that is installed.
+    docker_config: String,
     /// The variables of compose.yaml.
     pub settings: Vec<(&'static str, String)>,
 }
@@ -27,7 +29,10 @@ pub struct Class {
 impl Class {
     /// Prepares a class folder in `dir`, and starts nothing yet.
     pub fn new(dir: &Path, image: &str, students: &[&str]) -> Self {
+        let mut find_compose = Command::new(repository_file("tests/hosting/compose.sh"));
+        find_compose.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("compose"));
         let class = Self {
+            docker_config: output_of(&mut find_compose),
             resources: Resources::new(),
             dir: dir.to_owned(),
             image: image.to_owned(),
@@ -41,14 +46,14 @@ impl Class {
         let rows: String = rows.collect();
         fs::write(class.file("students.csv"), format!("\u{feff}Name;Password\r\n{rows}")).unwrap();
 
-        let labels = class.labels();
-        let labelled = json!({"services": {"hub": {"labels": labels}, "grade": {"labels": labels}}});
+        let labels = json!({"labels": class.labels()});
+        let labelled = json!({
+            "services": {"hub": labels, "enrol": labels, "grade": labels},
+            "networks": {"default": labels, "seats": labels},
+        });
         fs::write(dir.join("labels.yaml"), labelled.to_string()).unwrap();
 
-        // In Compose 1, a second file would replace a network's whole definition. The seats' network is the file's end.
-        let shipped = fs::read_to_string(repository_file("assets/hosting/compose.yaml")).unwrap();
-        let text = format!("{shipped}    labels: {labels}\n  default:\n    labels: {labels}\n");
-        fs::write(dir.join("compose.yaml"), text).unwrap();
+        fs::copy(repository_file("assets/hosting/compose.yaml"), dir.join("compose.yaml")).unwrap();
         class.set_own_config("");
         class
     }
@@ -73,20 +78,33 @@ impl Class {
         self.dir.join("class").join(name)
     }
 
-    /// `docker compose`, or the older `docker-compose` if that is missing.
     pub fn compose(&self, args: &[&str]) -> Command {
-        let script =
-            r#"if docker compose version >/dev/null 2>&1; then docker compose "$@"; else docker-compose "$@"; fi"#;
+        let mut command = self.shell(r#"docker compose "$@""#);
+        command.arg("sh").args(args);
+        command
+    }
+
+    /// Runs a line of docs/hosting.md, and returns what it prints.
+    #[track_caller]
+    pub fn as_in_manual(&self, line: &str) -> String {
+        let manual = fs::read_to_string(repository_file("docs/hosting.md")).unwrap();
+        assert!(manual.contains(line), "the manual lacks: {line}");
+        output_of(&mut self.shell(line))
+    }
+
+    /// A command line of the teacher, next to the class folder.
+    fn shell(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
-        command.args(["-c", script, "sh", "-p", &self.resources.name()]);
-        command.arg("-f").arg(self.dir.join("compose.yaml"));
-        command.arg("-f").arg(self.dir.join("labels.yaml"));
-        command.args(args);
+        command.args(["-c", line]).current_dir(&self.dir);
+        command.env("COMPOSE_PROJECT_NAME", self.resources.name());
+        command.env("COMPOSE_FILE", "compose.yaml:labels.yaml");
+        if !self.docker_config.is_empty() {
+            command.env("DOCKER_CONFIG", &self.docker_config);
+        }
 
         command.env("CLASS", self.file(""));
         command.env("IMAGE", &self.image);
         command.env("PORT", self.port.to_string());
-        command.env("COMPOSE_HTTP_TIMEOUT", "300");
         command.envs(self.settings.iter().cloned());
         command
     }

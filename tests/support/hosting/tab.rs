@@ -17,8 +17,10 @@ const SCREEN_TEXT: &str = "Array.from({length: term.rows}, (_, row) => \
 /// The hub's page for a starting seat never moves on if the browser has aborted loading its scripts (see [`Tab::new`]).
 const RELOAD_IF_SEAT_IS_PENDING: &str =
     "if (location.pathname.includes('/spawn-pending/') && performance.now() > 30000) location.reload()";
+pub const CTRL_V: &str = "\x16";
 /// What a terminal would send for a key, the key's name and code in a browser, and its modifiers (2 is Ctrl).
-const SPECIAL_KEYS: [(&str, &str, u32, u32); 5] = [
+const SPECIAL_KEYS: [(&str, &str, u32, u32); 6] = [
+    (CTRL_V, "v", 86, 2),
     ("\r", "Enter", 13, 0),
     ("\t", "Tab", 9, 0),
     ("\x1d", "]", 221, 2),
@@ -61,6 +63,46 @@ impl Tab {
     pub fn reload(&self) {
         let url = self.browser().eval("location.href");
         self.open(url.as_str().unwrap());
+    }
+
+    /// Opens a link's address in this tab.
+    pub fn follow(&self, selector: &str) {
+        let url = self
+            .browser()
+            .eval(&format!("document.querySelector({selector:?}).href"));
+        self.open(url.as_str().expect(selector));
+    }
+
+    /// Waits for the connection to end, presses Enter, and waits for the next page.
+    pub fn reconnect(&self) {
+        self.browser().until_text("Reconnect");
+        self.browser().eval("window.isEarlierPage = true");
+        self.keys("\r");
+        wait_until("the page is reloaded", || {
+            self.browser().eval("!window.isEarlierPage") == true
+        });
+    }
+
+    /// Drags the mouse over so many characters from the start of this text. With 0, that is a click.
+    pub fn drag_over(&self, text: &str, characters: usize) {
+        let (row, column) = self.until(text, |screen| {
+            let mut lines = screen.lines().enumerate();
+            lines.find_map(|(row, line)| Some((row, line.split_once(text)?.0.chars().count())))
+        });
+
+        let mut browser = self.browser();
+        for (kind, column) in [
+            ("mousePressed", column),
+            ("mouseMoved", column + characters),
+            ("mouseReleased", column + characters),
+        ] {
+            let event = browser.eval(&format!(
+                "var box = document.querySelector('.xterm-screen').getBoundingClientRect();
+                 ({{type: '{kind}', button: 'left', clickCount: 1,
+                    x: box.x + {column}.2 * box.width / term.cols, y: box.y + {row}.5 * box.height / term.rows}})"
+            ));
+            browser.call("Input.dispatchMouseEvent", event);
+        }
     }
 
     pub fn log_in(&self, hub: &str, name: &str, password: &str) {

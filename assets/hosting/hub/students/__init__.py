@@ -1,1 +1,2 @@
-"""Reads students.csv: `rows` splits it, `header` finds the students' rows, and `accounts` validates them."""
+"""Reads students.csv: `rows` splits it, `header` finds the students' rows, `layout` finds their columns, and `accounts`
+validates them. `passwords` fills in the missing passwords."""

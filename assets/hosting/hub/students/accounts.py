@@ -1,29 +1,67 @@
 """Turns the list into accounts."""
 
+from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 from settings import SettingError
-from students.columns import check_columns
-from students.credentials import find_problem
-from students.header import Warn, split_header
-from students.rows import read_rows
+from students.columns import check_columns, check_password_is_one_cell
+from students.credentials import find_problem, looks_generated
+from students.header import Warn, check_first_rows, split_header
+from students.layout import Layout, has_two_plain_columns
+from students.rows import Row, read_rows
 
 
 def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
-    """The password of each login name. Raises SettingError if any student's row is invalid."""
+    """The password of each login name. A bad line gets a warning and no account. Raises SettingError if nobody gets
+    one."""
     header, rows = split_header(read_rows(path), warn)
-    if not rows:
-        raise SettingError("students.csv lists nobody. Write a login name, a comma and a password on each line.")
+    if header is None:
+        check_first_rows(rows, warn)
+        rows = without_unnamed_columns(rows, warn)
 
-    passwords = {}
+    layout = Layout.of(header) if header else None
+    is_plain = has_two_plain_columns(header)
+    # A title or another bad line must not decide what the other lines are expected to look like.
+    table = [row for row in rows if not find_problem(row)]
+
+    passwords: dict[str, str] = {}
     for row in rows:
-        if problem := find_problem(row):
-            raise row.error(problem)
+        try:
+            if layout and (not is_plain or len(row.values) > 2):
+                account = validated(layout.select(row))
+                check_password_is_one_cell(account, set())
+            else:
+                account = validated(row)
+                check_columns(account, header, table)
 
-        name = row.values[0].lower()
-        if name in passwords:
-            raise row.error("this login name is listed twice. Give each student a name of their own.")
-        passwords[name] = row.values[1]
+            name, password = account.values
+            if name.lower() in passwords:
+                raise row.error("this login name is listed twice, and only its first line counts.")
+            passwords[name.lower()] = password
+        except SettingError as error:
+            warn(f"{error} This line got no account.")
 
-    check_columns(rows, header)
+    if not passwords:
+        raise SettingError("students.csv lists nobody with a valid login name and password.")
     return passwords
+
+
+def without_unnamed_columns(rows: list[Row], warn: Warn) -> list[Row]:
+    """Drops a row's further columns if its second cell, and no other, looks like a password of its own."""
+    occurrences = Counter(value for row in rows for value in row.values)
+
+    def has_password_second(row: Row) -> bool:
+        candidates = [value for value in row.values[1:] if looks_generated(value) and occurrences[value] == 1]
+        return candidates == [row.values[1]]
+
+    guessed = [row for row in rows if len(row.values) > 2 and has_password_second(row)]
+    if guessed:
+        warn(guessed[0].message("the second column is taken for the passwords. To be sure, add a header."))
+    return [replace(row, cells=row.cells[: row.columns[1] + 1]) if row in guessed else row for row in rows]
+
+
+def validated(row: Row) -> Row:
+    if problem := find_problem(row):
+        raise row.error(problem)
+    return row

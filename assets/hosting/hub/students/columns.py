@@ -4,23 +4,19 @@ import re
 
 from students.rows import Row
 
-# The manual's loop writes a name, a comma and twelve hexadecimal digits.
+# Teachers have extended lists with a shell loop that writes a name, a comma and twelve hexadecimal digits.
 APPENDED_STUDENT = re.compile(r".+,[0-9a-f]{12}")
 # For example "Lovelace, Ada;pw-ada-123", where the comma is not the separator.
 FULL_NAME_FIRST = re.compile(r"[A-Z][^,]*, [^\W\d][^\d;\t]*[;\t].{8,}")
 
 
-def check_columns(rows: list[Row], header: Row | None) -> None:
+def check_columns(row: Row, header: Row | None, rows: list[Row]) -> None:
+    """Raises SettingError unless the row's columns fit those of the header and the other rows."""
     table = [header, *rows] if header else rows
-    separators = {row.separator for row in table} | {"\t"}
-    if table[0].separator != ",":
-        # The manual's loop appends lines with commas to any list, whose passwords may have commas too.
-        separators.discard(",")
-
-    for row in rows:
-        check_name_column(row, table)
-        check_password_column(row, header)
-        check_password_is_one_cell(row, separators)
+    separators = {table[0].separator, "\t"}
+    check_name_column(row, table)
+    check_password_column(row, header)
+    check_password_is_one_cell(row, separators)
 
 
 def check_name_column(row: Row, table: list[Row]) -> None:

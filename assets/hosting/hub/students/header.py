@@ -1,13 +1,14 @@
 """Separates the students' rows from headers and titles, and warns where that is a guess."""
 
-import re
 from collections.abc import Callable
 
-from students.credentials import find_problem
+from students.credentials import ENROL_ADVICE, ID_OR_ADDRESS, LOGIN_NAME, find_problem, is_phrase, looks_generated
 from students.headings import is_other_heading, is_password_heading
 from students.rows import Row
 
 Warn = Callable[[str], None]
+
+MAX_TITLES = 4
 
 SKIPPED_HEADER = "this looks like a header, so it got no account. If it is a student, choose another password."
 SKIPPED_TITLE = "this looks like a title, so it got no account. If it is a student, move it below the header."
@@ -16,20 +17,12 @@ DOUBTFUL = (
     "If it is a student, make Name,Password the first line."
 )
 
-# For example "2026-10-01" and "Fall2026".
-DATE_OR_TERM = re.compile(r"\d+[-./]\d+[-./]\d+|\D*20\d\d([-/]\d+)?")
-
 
 def split_header(rows: list[Row], warn: Warn) -> tuple[Row | None, list[Row]]:
     """The header, if there is one, and the students' rows."""
     header = find_header(rows, warn)
     if header is None:
-        if rows:
-            check_first_row(rows[0], warn)
         return None, rows
-
-    if len(header.values) != 2 or not is_password_heading(header.values[1]):
-        raise header.error("the list needs exactly two columns: first the login name, then the password.")
 
     position = rows.index(header)
     below = without_headers(rows[position + 1 :], header, warn)
@@ -71,6 +64,22 @@ def is_probable_header(row: Row, rows: list[Row]) -> bool:
     return not heading.islower() and not is_shared_password
 
 
+def find_header_without_password(rows: list[Row]) -> Row | None:
+    """Only a few titles may stand above it, and no account with a generated password."""
+    for position, row in enumerate(rows[: MAX_TITLES + 1]):
+        problem = find_problem(row)
+        if not problem and looks_generated(row.values[1]):
+            break
+
+        # "student,pw-student" is an account, and "Student" may be a login name.
+        known = [value for value in row.values if is_other_heading(value)]
+        names_login = problem and any(value.lower() in ["login", "username"] for value in row.values)
+        is_below_login = any(LOGIN_NAME.fullmatch(above.values[0].lower()) for above in rows[:position])
+        if len(known) >= 2 or names_login or (known == row.values and not is_below_login):
+            return row
+    return None
+
+
 def without_headers(rows: list[Row], header: Row, warn: Warn) -> list[Row]:
     """Lists that were joined have several headers."""
     students = []
@@ -79,10 +88,11 @@ def without_headers(rows: list[Row], header: Row, warn: Warn) -> list[Row]:
             continue
         if not is_header(row):
             students.append(row)
-        elif is_password_heading(row.values[1]):
+        elif list(map(is_password_heading, row.values)) == list(map(is_password_heading, header.values)):
             warn(row.message(SKIPPED_HEADER))
         else:
-            raise row.error("the password must be in the second column, after the login name.")
+            warn(row.message("this header has other columns than the first one, so the lines below it got no account."))
+            break
     return students
 
 
@@ -115,26 +125,15 @@ def is_title(row: Row, students: list[Row]) -> bool:
     return is_phrase(password) or (has_capitals and password.isalpha())
 
 
-def is_phrase(cell: str) -> bool:
-    return " " in cell or DATE_OR_TERM.fullmatch(cell) is not None
+def check_first_rows(rows: list[Row], warn: Warn) -> None:
+    """Checks a list without a known header, up to its first account. Raises SettingError if it has no passwords."""
+    header = find_header_without_password(rows)
+    if header and len(header.values) > 1:
+        raise header.error(f"this header names no password column. {ENROL_ADVICE}")
 
-
-def check_first_row(row: Row, warn: Warn) -> None:
-    """Checks the first row of a list without a known header."""
-    if problem := find_problem(row):
-        raise row.error(f"{problem} If this line is a title or a header, delete it.")
-
-    name, password = row.values
-    if is_other_heading(name) and is_other_heading(password):
-        raise row.error("this header names no password column. Put the passwords second, under the heading Password.")
-    if is_other_heading(name) or not looks_generated(password):
-        warn(row.message(DOUBTFUL))
-
-
-def looks_generated(password: str) -> bool:
-    if is_phrase(password):
-        return False
-
-    is_numbered_word = re.fullmatch(r"[A-Z]\D+\d+", password) is not None
-    has_digit = any(character.isdigit() for character in password)
-    return has_digit and not is_numbered_word
+    if first := next((row for row in rows if not find_problem(row)), None):
+        name, password = first.values
+        if ID_OR_ADDRESS.fullmatch(password):
+            warn(first.message("this password looks like a student number or an e-mail address, which others know."))
+        elif is_other_heading(name) or not looks_generated(password):
+            warn(first.message(DOUBTFUL))

@@ -35,6 +35,15 @@ OTHER = """
     фамилия, группа, 班级
 """
 
+# If a list has several columns that could be the login name, the first line that matches one of them decides.
+PREFERRED_AS_LOGIN = """
+    login, login name, login id, sis login id, account, rz-kennung, benutzerkennung
+    username, user, netid, benutzername, anmeldename, kennung, identifiant, nom d'utilisateur, usuario, gebruikersnaam
+    email, email address, mail, email adresse, courriel, adresse de courriel, correo electrónico, dirección de correo
+    student id, student number, user id, id, id number, matrikelnummer, matrícula, matricola
+    name, student
+"""
+
 # These extend a heading, as in "Initial password" and "Nom d'utilisateur". The "s" makes plurals.
 QUALIFIERS = """
     s, first, last, full, given, family, initial, temporary, temp, new, default, start, address, number, no
@@ -44,6 +53,8 @@ QUALIFIERS = """
 
 def normalize(text: str) -> str:
     """Ignores case, accents, blanks and a remark in parentheses. Digits stay, so "password-1" is not a heading."""
+    # Excel's plain CSV is in Windows-1252, whose letters are nearly all those of Latin-1.
+    text = re.sub("[\udc80-\udcff]", lambda byte: chr(ord(byte[0]) - 0xDC00), text)
     text = unicodedata.normalize("NFKD", text.casefold())
     text = "".join(character for character in text if not unicodedata.combining(character))
     text = re.sub(r"\(.*\)", "", text)
@@ -71,6 +82,15 @@ def is_password_heading(cell: str) -> bool:
     if re.fullmatch(r"(pw|pwd|pass)[-_.](?!word|phrase|code).+", cell):
         return False
     return PASSWORD_HEADING.fullmatch(normalize(cell)) is not None
+
+
+def rank_as_login_heading(cell: str) -> int:
+    """The higher, the more likely this column has the login names."""
+    lines = PREFERRED_AS_LOGIN.strip().splitlines()
+    for rank, words in enumerate(reversed(lines), start=1):
+        if re.fullmatch(any_of(words), normalize(cell)):
+            return rank
+    return 0
 
 
 def is_other_heading(cell: str) -> bool:

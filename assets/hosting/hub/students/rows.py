@@ -1,11 +1,17 @@
 """Splits the list into rows and cells. Lines may differ in their separator, because teachers append to the file."""
 
+import codecs
+import contextlib
 import csv
 import re
 from dataclasses import dataclass
 from pathlib import Path
 
 from settings import SettingError
+
+QUOTED_CELL = r'(?<![^,;\t\r\n])"(?:[^"]|"")*"(?=[,;\t\r\n])'
+RECORD = re.compile(rf"((?:{QUOTED_CELL}|[^\r\n])*)(?:\r\n|\r|\n)")
+BYTE_ORDER_MARKS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 
 
 @dataclass(frozen=True)
@@ -35,30 +41,46 @@ class Row:
 
 def read_rows(path: Path) -> list[Row]:
     """The rows that aren't empty."""
-    lines = read_text(path).splitlines()
-    rows = [split_line(number, line) for number, line in enumerate(lines, start=1)]
+    text, _ = read_text(path)
+    return split_rows(text)
+
+
+def split_records(text: str) -> list[str]:
+    """The lines, as a spreadsheet counts them: a cell in quotes may have line breaks."""
+    return RECORD.findall(text.rstrip("\r\n") + "\n")
+
+
+def split_rows(text: str) -> list[Row]:
+    rows = [split_line(number, line) for number, line in enumerate(split_records(text), start=1)]
     return [row for row in rows if row.values]
 
 
-def read_text(path: Path) -> str:
+def read_text(path: Path) -> tuple[str, str]:
+    """The text and its encoding. Bytes that aren't UTF-8 become surrogates: they matter only in a password."""
     try:
         data = path.read_bytes()
     except OSError as error:
         advice = "Write a login name, a comma and a password on each of its lines."
         raise SettingError(f"The class folder needs {path.name}: {error.strerror}. {advice}") from None
 
-    try:
-        return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8")
-    except UnicodeDecodeError:
-        raise SettingError(f"{path.name} is not in UTF-8. Save it as 'CSV UTF-8'.") from None
+    encoding = next((name for mark, name in BYTE_ORDER_MARKS.items() if data.startswith(mark)), "utf-8")
+    with contextlib.suppress(UnicodeDecodeError):
+        text = data.decode(encoding, errors="surrogateescape")
+        if "\0" not in text:
+            return text, encoding
+    raise SettingError(f"{path.name} is not a text file. Save it as 'CSV UTF-8'.")
 
 
-def split_line(number: int, line: str) -> Row:
+def split_line(number: int, line: str, separator: str | None = None) -> Row:
     # Each file that was appended to the list may have brought its own byte order mark.
     line = line.removeprefix("\ufeff")
 
-    # A login name has no separator, so the first one is the line's.
-    found = re.search(r"[,;\t]", line)
-    separator = found[0] if found else ","
-    cells = next(csv.reader([line], delimiter=separator, skipinitialspace=True))
+    if separator is None:
+        # A login name has no separator, so the first one is the line's.
+        found = re.search(r"[,;\t]", re.sub(r'^"[^"]*"', "", line))
+        separator = found[0] if found else ","
+    try:
+        cells = next(csv.reader([line], delimiter=separator, skipinitialspace=True))
+    except csv.Error:
+        cells = [line]
     return Row(number, line, separator, [cell.strip() for cell in cells])
