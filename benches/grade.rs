@@ -1,4 +1,4 @@
-//! `replab grade` on 300 hand-ins: its time and its peak memory.
+//! `replab grade` on the hand-ins of 300 students: its time and its peak memory.
 //!
 //! The messages are a real lab's, looped. Its task is open, and its goal is evaluated, nearly all the time.
 
@@ -59,54 +59,62 @@ pub fn run() -> ExitCode {
 }
 
 async fn grade(bench: &mut Bench) -> Run<()> {
-    if bench.wants(CASE.name) {
-        grade_class(bench, &CASE).await
-    } else {
-        Ok(())
+    let one_lesson_ms = grade_class(bench, &CASE, 1).await?;
+    bench.goal(&format!("{}, s", CASE.name), one_lesson_ms / 1e3, Goal::AtMost(30.0));
+
+    // This takes several minutes, so it runs only if it is named.
+    if bench.has_named_cases() && bench.wants("ten lessons") {
+        let ratio = grade_class(bench, &CASE, 10).await? / one_lesson_ms;
+        bench.goal("ten lessons, times one lesson", ratio, Goal::AtMost(10.0));
     }
+    Ok(())
 }
 
-async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
+/// Returns how many milliseconds the grading took.
+async fn grade_class(bench: &mut Bench, case: &Case, lesson_count: u64) -> Run<f64> {
     let dir = processes::work_dir()?;
     // The hand-ins may not fit where the lab runs, which is in memory.
     let class = tempfile::tempdir()?;
-    let lesson = dir.path().join("hw.toml");
     let folder = class.path().to_owned();
     let output = dir.path().join("out.json");
-    let text = case.homework();
-    fs::write(&lesson, &text)?;
-    let copy = StudentCopy::of_text("hw.toml", &text, None)?;
-    let played = student_messages(case, dir.path(), &copy.text)?;
+    let mut played = student_messages(case, dir.path())?;
     let count = bench.rounds(HAND_INS);
-    let mut bytes = 0;
 
-    for number in 0..count {
-        let hand_in = HandIn {
-            name: format!("Student {number}"),
-            fingerprint: copy.fingerprint.clone(),
-        };
-        let file = encode_hand_in(&hand_in, &format!("{number:08x}"), "2026-01-01T00:00:00Z", &played);
-        let own = folder.join(&hand_in.name);
-        fs::create_dir_all(&own)?;
-        fs::write(own.join("hw.replab"), &file)?;
-        bytes += file.len();
+    let mut course = "title = 'Term'\n".to_owned();
+    for week in 0..lesson_count {
+        let name = format!("hw{week}.toml");
+        let text = case.homework().replace("Which?", &format!("Which in week {week}?"));
+        fs::write(dir.path().join(&name), &text)?;
+        course += &format!("[[part]]\ntitle = '{week}'\nlessons = ['{name}']\ndue = 2026-02-01T00:00:00Z\n");
+
+        let copy = StudentCopy::of_text(&name, &text, None)?;
+        set_lesson(&mut played, &copy.text)?;
+        for number in 0..count {
+            let hand_in = HandIn {
+                name: format!("Student {number}"),
+                fingerprint: copy.fingerprint.clone(),
+            };
+            let file = encode_hand_in(
+                &hand_in,
+                &format!("{week}{number:07x}"),
+                "2026-01-01T00:00:00Z",
+                &played,
+            );
+            let own = folder.join(&hand_in.name);
+            fs::create_dir_all(&own)?;
+            fs::write(own.join(format!("hw{week}.replab")), &file)?;
+        }
     }
+    fs::write(dir.path().join("course.toml"), course)?;
 
-    bench.report(
-        case.name,
-        &format!(
-            "{count} of {} messages each, {:.0} MB in all",
-            played.len(),
-            bytes as f64 / 1e6
-        ),
-    );
+    let label = format!("{count} × {lesson_count} hand-ins of {} messages", played.len());
     bench.quiet().await;
     let mut command = Command::new(program()?);
     command
         .args(["grade", "--json"])
         .arg(&folder)
-        .arg("--lesson")
-        .arg(&lesson);
+        .arg("--course")
+        .arg(dir.path());
     let began = Instant::now();
     let mut child = command.stdin(Stdio::null()).stdout(File::create(&output)?).spawn()?;
     let mut peak_kb: u64 = 0;
@@ -118,26 +126,31 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let took_ms = ms(began);
     let grades: serde_json::Value = serde_json::from_slice(&fs::read(&output)?)?;
     let is_right = |student: &&serde_json::Value| {
-        student["points"].as_u64() == Some(2) && student["hand_ins"][0]["flags"].as_array().is_some_and(Vec::is_empty)
+        student["points_on_time"].as_u64() == Some(2 * lesson_count)
+            && student["hand_ins"][0]["flags"].as_array().is_some_and(Vec::is_empty)
     };
     let right = grades["students"]
         .as_array()
         .map_or(0, |students| students.iter().filter(is_right).count());
     if right != count || peak_kb == 0 {
-        return Err(format!("{right} of {count} students have their 2 points; peak memory {peak_kb} kB").into());
+        return Err(format!("{right} of {count} students have all their points; peak memory {peak_kb} kB").into());
     }
 
-    bench.goal(&format!("{}, s", case.name), took_ms / 1e3, Goal::AtMost(30.0));
-    bench.goal(
-        &format!("{}, peak MB", case.name),
-        peak_kb as f64 / 1e3,
-        Goal::AtMost(200.0),
-    );
+    bench.goal(&format!("{label}, peak MB"), peak_kb as f64 / 1e3, Goal::AtMost(200.0));
+    Ok(took_ms)
+}
+
+fn set_lesson(messages: &mut [(Stamp, Msg)], lesson: &str) -> Run<()> {
+    let Some((_, Msg::Open(config))) = messages.first_mut() else {
+        return Err("the recording has no start".into());
+    };
+    let script = config.script.insert(parse("hw.toml", lesson)?.script);
+    script.interactive = true;
     Ok(())
 }
 
-/// A real lab's messages with this lesson, and the keys of a student who answers, reads the answer and takes a hint.
-fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
+/// A real lab's messages, and the keys of a student who answers, reads the answer and takes a hint.
+fn student_messages(case: &Case, dir: &Path) -> Run<Vec<(Stamp, Msg)>> {
     let idle = dir.join("idle.toml");
     let recording = dir.join("idle.replab");
     fs::write(
@@ -159,13 +172,6 @@ fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Ms
     let bytes = fs::read(&recording)?;
     let looped = LoopedRecording::of(messages(&bytes).collect())?;
     let mut all: Vec<(Stamp, Msg)> = looped.until(case.seconds * 1_000_000).collect();
-    let mut script = parse("hw.toml", lesson)?.script;
-    script.interactive = true;
-    let Some((_, Msg::Open(config))) = all.first_mut() else {
-        return Err("the recording has no start".into());
-    };
-
-    config.script = Some(script);
     let position = all.len() / 10;
     let at = all[position].0;
     for key in [Playback::Hint, Playback::Next, Playback::Answer(1)] {

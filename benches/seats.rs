@@ -12,14 +12,48 @@ use crate::hosting::tab::Tab;
 use crate::hosting::{Resources, build_image, docker, output_of};
 
 /// The goal is for the first number. The others run only if they are named, as in `seats "24 at once"`.
-const SEAT_COUNTS: [usize; 6] = [12, 16, 20, 24, 32, 48];
+const SEAT_COUNTS: [usize; 6] = [16, 12, 20, 24, 32, 48];
 const LOGIN_ROUNDS: usize = 5;
 /// The seat's own proxy and terminal, with a shell in place of tmux and replab.
 const BARE_SHELL: &str = "c.Spawner.cmd = '/opt/jupyterhub/bin/jupyter-standaloneproxy --timeout=60 -- \
                           ttyd --writable --interface 127.0.0.1 --port {port} bash'.split()";
-/// A lab samples less often once it has waited for a minute.
-const BEFORE_WAITING: Duration = Duration::from_secs(75);
-const WAITING_SPAN: Duration = Duration::from_secs(30);
+const CPU_SPAN: Duration = Duration::from_secs(20);
+
+/// A lab on the screen, whose CPU time is compared with that of an earlier release.
+struct CpuCase {
+    name: &'static str,
+    arguments: &'static str,
+    warm_up: Duration,
+    /// It prints the CPU time so far, in microseconds.
+    script: &'static str,
+    /// The variable that names the other program, and its commit.
+    baseline: (&'static str, &'static str),
+    max_ratio: f64,
+}
+
+const WAITING_IN_02: CpuCase = CpuCase {
+    name: "waiting in 02",
+    arguments: "play 02",
+    // A lab samples less often once it has waited for a minute.
+    warm_up: Duration::from_secs(75),
+    script: CPU_SCRIPT,
+    baseline: ("REPLAB_BASELINE", "7f14deec"),
+    max_ratio: 0.5,
+};
+const WAITING_IN_64: CpuCase = CpuCase {
+    name: "waiting in 64",
+    arguments: "play 64",
+    ..WAITING_IN_02
+};
+/// Only replab's own process counts, with three nodes and 20 writes a second.
+const SANDBOX: CpuCase = CpuCase {
+    name: "sandbox",
+    arguments: "up",
+    warm_up: Duration::from_secs(15),
+    script: "awk '{ sum += $1 } END { printf \"%.0f\", sum / 1000 }' /proc/$(pgrep -ox replab)/task/*/schedstat",
+    baseline: ("REPLAB_LAST_RELEASE", "e77a63f5"),
+    max_ratio: 0.7,
+};
 
 /// A container's memory in bytes, without the cache of files. The names are those of cgroup v1 and v2.
 const MEMORY_SCRIPT: &str = "cat /sys/fs/cgroup/memory.stat /sys/fs/cgroup/memory/memory.stat 2>/dev/null | \
@@ -58,10 +92,9 @@ async fn seats(bench: &mut Bench) -> Run<()> {
         }
     }
 
-    for lesson in ["02", "64"] {
-        let case = format!("waiting in {lesson}");
-        if bench.wants(&case) {
-            waiting(bench, &case, &image, lesson)?;
+    for case in [WAITING_IN_02, WAITING_IN_64, SANDBOX] {
+        if bench.wants(case.name) {
+            compare_cpu_time(bench, &case, &image)?;
         }
     }
     Ok(())
@@ -163,10 +196,14 @@ fn peak_memory_mib(image: &str, command: &str) -> Run<f64> {
     }
 }
 
-/// Both programs wait at the lesson's first text at the same time, each in a container with its servers.
-fn waiting(bench: &mut Bench, case: &str, image: &str, lesson: &str) -> Run<()> {
-    let Some(baseline) = std::env::var_os("REPLAB_BASELINE").map(PathBuf::from) else {
-        bench.report(case, "left out; set REPLAB_BASELINE to a release build of 7f14deec");
+/// Both programs run at the same time, each in a container with its servers.
+fn compare_cpu_time(bench: &mut Bench, case: &CpuCase, image: &str) -> Run<()> {
+    let (variable, release) = case.baseline;
+    let Some(baseline) = std::env::var_os(variable).map(PathBuf::from) else {
+        bench.report(
+            case.name,
+            &format!("left out; set {variable} to a release build of {release}"),
+        );
         return Ok(());
     };
 
@@ -176,33 +213,33 @@ fn waiting(bench: &mut Bench, case: &str, image: &str, lesson: &str) -> Run<()> 
             "--volume={}:/usr/local/bin/replab:ro",
             program.canonicalize()?.display()
         );
-        let play = format!("stty cols 120 rows 35; exec replab play {lesson}");
+        let play = format!("stty cols 120 rows 35; exec replab {}", case.arguments);
         let mut run: Command = resources.run(&["-dit", &mount, &resources.new_home(), image, "sh", "-c", &play]);
         Ok(output_of(run.stdin(Stdio::null())))
     };
     let containers = [start(&baseline)?, start(&program()?)?];
-    sleep(BEFORE_WAITING);
+    sleep(case.warm_up);
 
     let mut ms_per_second = [Vec::new(), Vec::new()];
     for _ in 0..bench.rounds(2) {
         let before = [
-            read_number(&containers[0], CPU_SCRIPT)?,
-            read_number(&containers[1], CPU_SCRIPT)?,
+            read_number(&containers[0], case.script)?,
+            read_number(&containers[1], case.script)?,
         ];
-        sleep(WAITING_SPAN);
+        sleep(CPU_SPAN);
         for side in 0..2 {
-            let used_us = read_number(&containers[side], CPU_SCRIPT)? - before[side];
-            ms_per_second[side].push(used_us / 1e3 / WAITING_SPAN.as_secs_f64());
+            let used_us = read_number(&containers[side], case.script)? - before[side];
+            ms_per_second[side].push(used_us / 1e3 / CPU_SPAN.as_secs_f64());
         }
     }
 
     let [theirs, ours] = ms_per_second;
     bench.compare(
-        case,
+        case.name,
         "ms of CPU a second",
-        ("7f14deec", &theirs),
+        (release, &theirs),
         &ours,
-        Goal::AtMost(0.5),
+        Goal::AtMost(case.max_ratio),
     );
     Ok(())
 }

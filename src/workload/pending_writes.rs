@@ -34,6 +34,8 @@ pub(super) struct PendingWrites {
     batch: Mutex<WriteBatch>,
     /// Notified when there is something to send after an idle period.
     pub(super) has_data: Notify,
+    /// Notified when the batch gets its first outcome.
+    has_outcome: Notify,
     /// Notified when the batch has been taken.
     pub(super) has_capacity: Notify,
     /// Notified when the first write on a new target was acknowledged.
@@ -106,6 +108,7 @@ impl PendingWrites {
         Self {
             batch: Mutex::new(batch),
             has_data: Notify::new(),
+            has_outcome: Notify::new(),
             has_capacity: Notify::new(),
             has_first_ack: Notify::new(),
         }
@@ -129,11 +132,26 @@ impl PendingWrites {
 
     pub(super) fn record_outcome(&self, id: WriteId, ack: Ack, message: Option<String>, now: Instant) {
         let mut batch = self.lock_batch();
+        if batch.completed.is_empty() {
+            self.has_outcome.notify_waiters();
+        }
         batch.record_outcome(id, ack, now);
         if message.is_some() {
             batch.last_message = message;
         }
         self.mark_dirty_and_notify(&mut batch);
+    }
+
+    /// Waits for as long as the batch has writes, but no outcome.
+    pub(super) async fn next_outcome(&self) {
+        let outcome = self.has_outcome.notified();
+        let is_due = {
+            let batch = self.lock_batch();
+            !batch.tried.is_empty() && batch.completed.is_empty()
+        };
+        if is_due {
+            outcome.await;
+        }
     }
 
     /// The current target has acknowledged a write. Call it after [`Self::record_outcome`].

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::client::WriterClient;
 use crate::pending_writes::PendingWrites;
@@ -102,27 +102,30 @@ fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: Wr
     assignment.plan = plan;
 }
 
-/// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver
-/// is closed.
+/// Sends what was recorded, at most every 20 ms. Returns on shutdown, or when the receiver is closed.
 async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
+    let pending = &shared.pending;
     let mut is_more_due = false;
+    let mut next_flush = Instant::now();
     while !shared.shutdown.is_cancelled() {
         tokio::select! {
-            () = shared.pending.has_data.notified() => {}
-            () = sleep(IN_FLIGHT_CHECK_INTERVAL), if is_more_due => {}
+            // A quick write is sent together with its outcome, which wakes the lab's other threads half as often.
+            () = pending.has_data.notified() => {
+                _ = timeout(FLUSH_INTERVAL, pending.next_outcome()).await;
+            }
+            () = sleep(FLUSH_INTERVAL + IN_FLIGHT_CHECK_INTERVAL), if is_more_due => {}
             () = events.closed() => return,
             () = shared.shutdown.cancelled() => return,
         }
+        if Instant::now() < next_flush {
+            _ = timeout_at(next_flush.into(), pending.has_first_ack.notified()).await;
+        }
 
-        match send_due_events(&shared.pending, events).await {
+        match send_due_events(pending, events).await {
             Some(more) => is_more_due = more,
             None => return,
         }
-
-        tokio::select! {
-            () = sleep(FLUSH_INTERVAL) => {}
-            () = shared.pending.has_first_ack.notified() => {}
-        }
+        next_flush = Instant::now() + FLUSH_INTERVAL;
     }
 }
 

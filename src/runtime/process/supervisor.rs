@@ -6,15 +6,15 @@
 use std::fs::OpenOptions;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use replab_model::cluster::nodes::sample::NodeState;
 use rustix::fs::OFlags;
 use tokio::process::Child;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::log::LineSplitter;
 use super::node::ProcessNode;
@@ -69,7 +69,7 @@ impl ProcessNode {
                 }
                 node.forward_new_log_lines();
                 drop(node);
-                sleep(POLL).await;
+                sleep_until(next_poll()).await;
             }
         });
     }
@@ -127,6 +127,13 @@ impl ProcessNode {
     }
 }
 
+/// All nodes are polled at the same moments, because waking the thread costs more than a poll.
+fn next_poll() -> Instant {
+    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let polls_so_far = FIRST.elapsed().div_duration_f64(POLL) as u32;
+    *FIRST + POLL * (polls_so_far + 1)
+}
+
 async fn wait_for_exit_code(process: &Process, child: Option<Child>) -> Option<i64> {
     if let Some(mut child) = child {
         return child.wait().await.ok().and_then(program::exit_code);
@@ -140,6 +147,10 @@ async fn wait_for_exit_code(process: &Process, child: Option<Child>) -> Option<i
 
 /// What a log file has from `offset` on, or from its beginning if it has become shorter. A link is not followed.
 pub(super) fn read_added_bytes(path: &Path, offset: &mut u64) -> std::io::Result<Vec<u8>> {
+    if path.symlink_metadata()?.len() == *offset {
+        return Ok(Vec::new());
+    }
+
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let file = OpenOptions::new()
         .read(true)
