@@ -62,6 +62,7 @@ ACCEPTED: list[tuple[str, dict[str, str], list[int]]] = [
     ("Name;Password\nada;ada's pass, wörd\nben,pw-ben-123", {**BOTH, "ada": "ada's pass, wörd"}, []),
     ("ada,pw;ada-123", {"ada": "pw;ada-123"}, []),
     ('ada;"pw;""a,d94f15f5ef8b"', {"ada": 'pw;"a,d94f15f5ef8b'}, []),
+    ("cleo;;Tutorial A\n" + ROWS, BOTH, [1]),
     # Further columns are ignored.
     ("\ufeffada;pw-ada-123;Group A\nben;pw-ben-123;Group B\n", BOTH, [1]),
     ('Name;Password;\nada;pw-ada-123;"ill\nuntil;November"\nben;pw-ben-123;', BOTH, []),

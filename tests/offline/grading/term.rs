@@ -169,3 +169,35 @@ fn a_drill_with_another_fault_than_the_courses_is_flagged() {
         assert_eq!(desk.results(COURSE)[0][2], flags);
     }
 }
+
+#[test]
+fn an_empty_variable_counts_as_unset() {
+    let desk = Desk::new(&[("1", played("Ada", 1, 1))]);
+    let mut grade = Command::new(env!("CARGO_BIN_EXE_replab"));
+    grade.args(["grade", "in"]).current_dir(desk.path());
+    grade.envs([("REPLAB_COURSE", ""), ("REPLAB_DISK_FLOOR", "")]);
+    assert_eq!(grade.output().unwrap().status.code(), Some(0));
+}
+
+#[test]
+fn a_course_that_extends_the_built_in_one_keeps_its_numbers_and_ticks() {
+    let desk = desk_with_course(&[]);
+    let completion = json!({"done": "", "times": 3, "held": 0, "failed": 0, "right": 0, "questions": 0, "hints": 0});
+    let progress = json!({"replab_progress": 1, "lessons": {"01-first-steps": completion}});
+    desk.add("replab/progress.json", progress.to_string().as_bytes());
+
+    let path = desk.path().join("course.toml");
+    let course = fs::read_to_string(&path).unwrap();
+    for (extends, expected) in [(false, json!([1, 2, null])), (true, json!([76, 1, 3]))] {
+        fs::write(&path, format!("extends_built_in = {extends}\n{course}")).unwrap();
+        let mut list = Command::new(env!("CARGO_BIN_EXE_replab"));
+        list.args(["list", "--json", "--runtime", "process", "--course"])
+            .arg(&path);
+        let output = list.env("XDG_STATE_HOME", desk.path().join("in")).output().unwrap();
+        let rows: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(
+            json!([rows[0]["number"], rows[1]["number"], rows[1]["progress"]["times"]]),
+            expected
+        );
+    }
+}

@@ -7,7 +7,7 @@ from pathlib import Path
 from settings import SettingError
 from students.columns import check_columns, check_password_is_one_cell
 from students.credentials import find_problem, looks_generated
-from students.header import Warn, check_first_rows, split_header
+from students.header import Warn, check_first_account, refuse_header_without_password, split_header
 from students.layout import Layout, has_two_plain_columns
 from students.rows import Row, read_rows
 
@@ -17,7 +17,7 @@ def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
     one."""
     header, rows = split_header(read_rows(path), warn)
     if header is None:
-        check_first_rows(rows, warn)
+        refuse_header_without_password(rows)
         rows = without_unnamed_columns(rows, warn)
 
     layout = Layout.of(header) if header else None
@@ -34,6 +34,9 @@ def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
             else:
                 account = validated(row)
                 check_columns(account, header, table)
+
+            if header is None and not passwords:
+                check_first_account(account, warn)
 
             name, password = account.values
             if name.lower() in passwords:

@@ -125,15 +125,17 @@ def is_title(row: Row, students: list[Row]) -> bool:
     return is_phrase(password) or (has_capitals and password.isalpha())
 
 
-def check_first_rows(rows: list[Row], warn: Warn) -> None:
-    """Checks a list without a known header, up to its first account. Raises SettingError if it has no passwords."""
+def refuse_header_without_password(rows: list[Row]) -> None:
+    """Raises SettingError, because the second column of such a list must not become the passwords."""
     header = find_header_without_password(rows)
     if header and len(header.values) > 1:
         raise header.error(f"this header names no password column. {ENROL_ADVICE}")
 
-    if first := next((row for row in rows if not find_problem(row)), None):
-        name, password = first.values
-        if ID_OR_ADDRESS.fullmatch(password):
-            warn(first.message("this password looks like a student number or an e-mail address, which others know."))
-        elif is_other_heading(name) or not looks_generated(password):
-            warn(first.message(DOUBTFUL))
+
+def check_first_account(row: Row, warn: Warn) -> None:
+    """In a list without a known header, it may be an unknown one."""
+    name, password = row.values
+    if ID_OR_ADDRESS.fullmatch(password):
+        warn(row.message("this password looks like a student number or an e-mail address, which others know."))
+    elif is_other_heading(name) or not looks_generated(password):
+        warn(row.message(DOUBTFUL))
