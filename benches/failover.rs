@@ -3,7 +3,7 @@
 //! The script has everything ready before the kill: sessions to both standbys, slots, a prepared INSERT. It waits until
 //! both have seen the end of the stream, chooses the more advanced, promotes it without waiting for the promotion, and
 //! tries to commit; the other one is repointed right after. It reloads the new primary once while it tries, as ours
-//! does: else a promotion sometimes waits 500 ms (docs/facts.md), and the limit would be none. replab uses its normal
+//! does: else a promotion sometimes waits 500 ms (docs/reference/facts.md), and the limit would be none. replab uses its normal
 //! path: detector, fencing, election, writer, ledger. Both count from `kill -9`. A frozen and a cut-off primary have no
 //! script: they are measured against the configured timeout.
 

@@ -1,5 +1,5 @@
 //! All benches, in one program, so that they are built once: `cargo bench -p replab-benches -- NAME [WORD...] [--rounds
-//! N]`. docs/testing.md says what each measures.
+//! N]`. docs/development/testing.md says what each measures.
 
 #[path = "../tests/support/bare.rs"]
 mod bare;

@@ -1,7 +1,7 @@
 //! What the relay costs: the time of a synchronous commit that waits for a standby behind a relay, against one that
 //! waits for a standby linked directly to the same primary, in rotating order. The lab is brought up as always, so all
 //! begin with a relay; then one of them is repointed to the primary's own address, and one to a bare forwarder: two
-//! threads that read and write and do nothing else. What that one costs, any proxy costs (docs/decisions, speed
+//! threads that read and write and do nothing else. What that one costs, any proxy costs (docs/development/decisions, speed
 //! limits).
 
 use std::io::{self, Read as _, Write as _};

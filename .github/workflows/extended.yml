@@ -1,4 +1,4 @@
-# Runs the extended suite on every runtime, version and engine (docs/testing.md).
+# Runs the extended suite on every runtime, version and engine (docs/development/testing.md).
 name: extended
 on:
   schedule:

@@ -1,4 +1,4 @@
-# replab with everything that its lessons need (docs/hosting.md). Build it in the repository's top directory:
+# replab with everything that its lessons need (docs/teaching/hosting.md). Build it in the repository's top directory:
 #   docker build -f assets/hosting/Dockerfile --target lab -t replab .
 ARG RUST_IMAGE=rust:1.95
 # Debian 14 is the first release that has PostgreSQL 18 and ttyd.
@@ -58,7 +58,7 @@ RUN export DEBIAN_FRONTEND=noninteractive \
 
 COPY assets/hosting/hub /usr/local/lib/replab/hub
 COPY assets/hosting/seat /usr/local/lib/replab/seat
-COPY docs/cheat-sheet.md docs/checklist.md assets/checks.sql /usr/local/lib/replab/seat/
+COPY docs/learning/cheat-sheet.md docs/learning/checklist.md assets/checks.sql /usr/local/lib/replab/seat/
 RUN chmod -R a+rX /usr/local/lib/replab \
  && cp /usr/local/lib/replab/hub/pam.conf /etc/pam.d/jupyterhub \
  && sh /usr/local/lib/replab/seat/build-page.sh

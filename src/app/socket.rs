@@ -73,7 +73,7 @@ pub enum RequestBody {
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
-    /// Presses a key at the lab's screen, named as in docs/keys.md.
+    /// Presses a key at the lab's screen, named as in docs/reference/keys.md.
     Press(String),
     /// Pastes text into the window that is open on the lab's screen.
     Paste(String),

@@ -1,4 +1,4 @@
-//! Exit codes, as documented in docs/commands.md.
+//! Exit codes, as documented in docs/reference/commands.md.
 
 pub const OK: u8 = 0;
 /// An expectation failed or a guarantee was violated.

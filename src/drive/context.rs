@@ -183,7 +183,7 @@ impl Context {
     }
 
     /// Whether standbys keep copies of the slots of other groups' subscriptions. That needs PostgreSQL 17
-    /// (docs/facts.md, "Differences between versions").
+    /// (docs/reference/facts.md, "Differences between versions").
     pub(super) fn syncs_failover_slots(&self) -> bool {
         self.cluster.has_groups.load(Ordering::Relaxed) && self.version_at_least(17)
     }

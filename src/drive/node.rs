@@ -21,7 +21,7 @@ use crate::polling::{POLL_INTERVAL, RELOAD_TIMEOUT, change_until_confirmed, poll
 use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
 /// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash
-/// (docs/facts.md, "Stop, freeze, kill").
+/// (docs/reference/facts.md, "Stop, freeze, kill").
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often the lab checks that a starting server still runs: asking the engine costs a little.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);

@@ -18,7 +18,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sets `synchronous_standby_names`, and waits until it takes effect.
 ///
 /// With `wake_waiting_commits` it also makes a small local write (the nudge), so that standbys reply: commits that wait
-/// under the old rule are rechecked only at the next reply (docs/facts.md, "Lag and detection"). The nudge is part of
+/// under the old rule are rechecked only at the next reply (docs/reference/facts.md, "Lag and detection"). The nudge is part of
 /// the heartbeat, and is left out while that is off.
 pub async fn apply_sync_rule(
     op: &Operation,

@@ -146,7 +146,7 @@ impl Problem {
     }
 }
 
-/// The result of an exam: docs/exam.md.
+/// The result of an exam: docs/applications/exam.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExamReport {
     /// The version of this format: 1.

@@ -2,7 +2,7 @@
 //! a hand-in is run.
 //!
 //! A hand-in is the recording of a lesson whose first message has the student's name. The JSON form of [`Grades`] is in
-//! docs/report-format.md.
+//! docs/reference/report-format.md.
 
 mod assignment;
 mod attempts;

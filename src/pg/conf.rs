@@ -19,7 +19,7 @@ pub(super) const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gss
 
 /// Settings of every server. The listen address isn't here: the runtime gives it on the command line.
 ///
-/// Sources: manual, "Server Configuration", for each name; docs/decisions/06-bring-up.md for the limits; docs/facts.md,
+/// Sources: manual, "Server Configuration", for each name; docs/development/decisions/06-bring-up.md for the limits; docs/reference/facts.md,
 /// "Rejoining the old primary" (`wal_log_hints`, `wal_keep_size`) and "Cutting the network"
 /// (`wal_retrieve_retry_interval`). `lc_messages` and `log_line_prefix` give log lines that the lab can read. GMT is the
 /// only time zone for which a server opens no file (`pg_tzset` in its source): in a container it would read the list of
@@ -323,7 +323,7 @@ const TEMPORARY: &str = "# Only while the lab reads this server:";
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections.
 /// Whatever its history, it never becomes a primary. It stays on its own timeline: after it began to follow another
 /// one, it may have that one's history file, and would refuse to start ("requested timeline ... is not a child",
-/// docs/facts.md, "Rejoining the old primary"). It replays all its WAL, without a delay, a recovery target or an
+/// docs/reference/facts.md, "Rejoining the old primary"). It replays all its WAL, without a delay, a recovery target or an
 /// archive.
 pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
     let no_target = RECOVERY_TARGETS.map(|name| setting_line(name, ""));
@@ -416,7 +416,7 @@ pub fn auto_conf_with_settings(auto_conf: &str, settings: &[Setting]) -> NodeFil
 }
 
 /// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards
-/// (docs/facts.md, "Rejoining the old primary").
+/// (docs/reference/facts.md, "Rejoining the old primary").
 fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
     let name = setting_line("cluster_name", node.as_str());
     data_dir_file(

@@ -14,7 +14,7 @@ use crate::secret::Secret;
 #[derive(Debug)]
 pub(super) struct PgConnection {
     /// Drives the connection. It ends at the first error: a call then fails instead of hanging
-    /// (docs/decisions/05-durability-guarantees.md).
+    /// (docs/development/decisions/05-durability-guarantees.md).
     pub(super) task: AbortOnDropHandle<()>,
     client: Client,
 }

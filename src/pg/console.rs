@@ -1,7 +1,7 @@
 //! Runs SQL from the user or a lesson on a dedicated connection and returns the server's messages in order.
 //!
 //! The session has the server's defaults, so its commits wait for standbys like any other. `statement_timeout` ends
-//! what runs too long. It doesn't fire while a plain commit waits (docs/facts.md, first table): then the answer says
+//! what runs too long. It doesn't fire while a plain commit waits (docs/reference/facts.md, first table): then the answer says
 //! that the time is over and that the statement may still commit.
 
 use std::time::Duration;

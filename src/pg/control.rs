@@ -1,7 +1,7 @@
 //! The lab's own connection to one server, as role `replab`.
 //!
 //! - Every call has a deadline. A call that misses it discards the connection: its statement may still run (a frozen
-//!   server hangs its clients; docs/facts.md).
+//!   server hangs its clients; docs/reference/facts.md).
 //! - The session has `synchronous_commit = local`, so none of the lab's own statements ever waits for a standby.
 //! - It connects when first needed. During the backoff after a failure, calls fail at once with the last reason.
 //! - Slow operations (CHECKPOINT, reading all writes) use a separate connection, so that sampling continues.

@@ -74,7 +74,7 @@ pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
 
 /// Takes a stopped, diverged server back to where it can follow `source` (manual, `pg_rewind`). Before that, a killed
 /// server must be started and cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no
-/// rewind required" until the source's first checkpoint after its promotion (docs/facts.md, "Rejoining the old
+/// rewind required" until the source's first checkpoint after its promotion (docs/reference/facts.md, "Rejoining the old
 /// primary").
 pub fn rewind_job(source: &Upstream) -> NodeJob {
     let server = format!(

@@ -278,7 +278,7 @@ ON CONFLICT (id) DO UPDATE SET beat = excluded.beat, at = excluded.at";
 /// The age in microseconds of each group's newest heartbeat that is visible here.
 pub(super) const BEATS: &str = "SELECT id, greatest(0, (date_part('epoch', clock_timestamp() - at) * 1000000)::bigint) FROM replab.heartbeat WHERE beat > 0";
 /// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin.
-/// The counters go through JSON, because each version has others (docs/facts.md, "Differences between versions").
+/// The counters go through JSON, because each version has others (docs/reference/facts.md, "Differences between versions").
 pub(super) const SUBSCRIPTIONS: &str = "\
 SELECT s.subname::text, s.subenabled,
     EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.pid IS NOT NULL AND w.relid IS NULL),
@@ -355,7 +355,7 @@ pub fn skip_transaction(subscription: &str, end: Lsn) -> String {
 }
 
 /// A row while the checkpointer would take up a new rule: it waits for work, or between two writes. Commits wait by the
-/// rule that it has read, and it reads none while it makes files durable (docs/facts.md, "Lag and detection"). A
+/// rule that it has read, and it reads none while it makes files durable (docs/reference/facts.md, "Lag and detection"). A
 /// stopped checkpointer isn't noticed.
 pub const CHECKPOINTER_RESPONSIVE: &str = "SELECT backend_type::text FROM pg_stat_activity \
 WHERE backend_type = 'checkpointer' AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
@@ -418,13 +418,13 @@ pub(super) fn store_lab_identity(lab: &str) -> String {
 }
 
 /// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every
-/// standby reply, and a reply releases waiting commits after a change of the rule (docs/facts.md, "Lag and detection").
+/// standby reply, and a reply releases waiting commits after a change of the rule (docs/reference/facts.md, "Lag and detection").
 /// Does nothing on a standby.
 pub const NUDGE: &str =
     "SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_logical_emit_message(true, 'replab', 'nudge') END";
 /// Makes the server read its configuration files again.
 pub const RELOAD: &str = "SELECT pg_reload_conf()";
-/// Starts a promotion without waiting for it: the waiting form polls every 100 ms (docs/facts.md, "Startup and
+/// Starts a promotion without waiting for it: the waiting form polls every 100 ms (docs/reference/facts.md, "Startup and
 /// promotion").
 pub const PROMOTE: &str = "SELECT pg_promote(wait => false)";
 pub const REPLAY_PAUSE: &str = "SELECT pg_wal_replay_pause()";
@@ -486,7 +486,7 @@ pub fn terminate_slot_holder(name: &str) -> String {
 }
 
 /// Cancels the wait of all commits for a standby, or ends their sessions, and counts them. The commits stay, locally
-/// (docs/facts.md, first table).
+/// (docs/reference/facts.md, first table).
 pub fn cancel_sync_waits(terminate: bool) -> String {
     let function = if terminate {
         "pg_terminate_backend"

@@ -1,5 +1,5 @@
 //! How a relay reaches its upstream: by a Unix socket where there is one on this machine, because that costs less than
-//! TCP over the loopback (docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr`
+//! TCP over the loopback (docs/development/decisions/04-links.md). The server shows such a connection as local, with `client_addr`
 //! NULL.
 
 use std::io;

@@ -8,7 +8,7 @@ use super::{Report, html, junit, markdown, sections};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportFormat {
-    /// For programs: docs/report-format.md.
+    /// For programs: docs/reference/report-format.md.
     Json,
     /// JUnit's XML, for CI.
     Junit,

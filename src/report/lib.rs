@@ -1,4 +1,4 @@
-//! The report of a run, built from the model alone. Its JSON form (docs/report-format.md) is versioned and only ever
+//! The report of a run, built from the model alone. Its JSON form (docs/reference/report-format.md) is versioned and only ever
 //! added to.
 
 pub mod archive;
@@ -122,7 +122,7 @@ pub struct Report {
 /// A fault while it lasted, in milliseconds since the lab was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultReport {
-    /// One word like "cut", "frozen" or "down": docs/report-format.md has them all.
+    /// One word like "cut", "frozen" or "down": docs/reference/report-format.md has them all.
     pub kind: String,
     /// In words, with the nodes' names.
     pub what: String,
@@ -269,7 +269,7 @@ pub struct ExpectationTotals {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepReport {
     pub name: String,
-    /// Its action, like "do" or "expect": docs/report-format.md has them all.
+    /// Its action, like "do" or "expect": docs/reference/report-format.md has them all.
     pub kind: String,
     pub ok: bool,
     /// How long it took, in milliseconds.

@@ -1,5 +1,5 @@
 //! Turns a file into the model's values: head, settings and writer here, the rest in `cluster` and `edition`. The
-//! format: docs/scenario-format.md.
+//! format: docs/reference/scenario-format.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

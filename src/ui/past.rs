@@ -168,7 +168,7 @@ pub(super) fn usable_keys(binding: &KeyBinding, lab_is_running: bool) -> Vec<Key
     binding.keys.iter().copied().filter(is_usable).collect()
 }
 
-/// The table for docs/recordings.md.
+/// The table for docs/learning/recordings.md.
 pub fn seek_keys_markdown() -> String {
     let row = |row: &SeekBinding| {
         let keys: Vec<String> = row.keys.iter().map(|key| format!("`{key}`")).collect();

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Examines real drivers and pools, and prints the table of docs/exam.md: table.py REPLAB [EXAMS_AT_ONCE [CLIENT...]].
+"""Examines real drivers and pools, and prints the table of docs/applications/exam.md: table.py REPLAB [EXAMS_AT_ONCE [CLIENT...]].
 
 It installs the clients into target/tmp/clients, and leaves each report there. It needs cargo, a JDK, Node.js, Python's venv, and Debian's apt-get.
 """

@@ -242,13 +242,13 @@ fn invalid_options_are_rejected() {
     }
 }
 
-/// docs/chaos.md has the table of kinds.
+/// docs/learning/chaos.md has the table of kinds.
 #[lab_test]
 fn docs_list_every_fault_kind() {
-    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/chaos.md")).unwrap();
+    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learning/chaos.md")).unwrap();
     for kind in replab_chaos::kinds::KINDS {
         let line = format!("| `{}` | {} |", kind.name, kind.help);
-        assert!(text.contains(&line), "docs/chaos.md lacks:\n{line}");
+        assert!(text.contains(&line), "docs/learning/chaos.md lacks:\n{line}");
     }
 }
 

@@ -124,7 +124,7 @@ fn expectations_decide_the_exit_code() {
         assert_eq!(
             keys.len(),
             REPORT_KEYS.len(),
-            "a field that this test and docs/report-format.md don't know: {keys:?}"
+            "a field that this test and docs/reference/report-format.md don't know: {keys:?}"
         );
 
         assert_eq!(

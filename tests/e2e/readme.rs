@@ -1,4 +1,4 @@
-//! The commands of the README, the tutorial and docs/commands.md, verbatim.
+//! The commands of the README, the tutorial and docs/reference/commands.md, verbatim.
 
 use std::path::Path;
 use std::process::Command;
@@ -88,7 +88,7 @@ fn readme_commands_run_verbatim() {
 /// A shell splits each line into words, and the program takes them.
 #[lab_test]
 fn documented_commands_parse() {
-    let blocks = blocks("docs/commands.md").concat();
+    let blocks = blocks("docs/reference/commands.md").concat();
     let script = format!("replab() {{ printf '%s\\n' replab \"$@\"; echo; }}\n{blocks}");
     let printed = Command::new("bash").args(["-ec", &script]).output().unwrap();
     assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
@@ -115,7 +115,7 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
         return;
     };
 
-    let blocks = blocks("docs/tutorial.md");
+    let blocks = blocks("docs/learning/tutorial.md");
     let options = command(&blocks[0])
         .strip_prefix("replab up ")
         .expect("the tutorial starts the sandbox");

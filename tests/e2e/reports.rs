@@ -480,17 +480,17 @@ fn fields(value: &serde_json::Value) -> Vec<&str> {
 }
 
 /// Programs read it: fields are added, never changed or removed. Where this fails because of a new field, the field
-/// joins [`FULL_REPORT`] and docs/report-format.md.
+/// joins [`FULL_REPORT`] and docs/reference/report-format.md.
 #[lab_test]
 fn json_format_keeps_every_field() {
     let text: serde_json::Value = serde_json::from_str(FULL_REPORT).unwrap();
     let read: Report = serde_json::from_str(FULL_REPORT).unwrap();
     assert_eq!(serde_json::to_value(&read).unwrap(), text);
-    let page = include_str!("../../docs/report-format.md");
+    let page = include_str!("../../docs/reference/report-format.md");
     for field in fields(&text) {
         assert!(
             page.contains(&format!("`{field}`")),
-            "docs/report-format.md doesn't document {field}"
+            "docs/reference/report-format.md doesn't document {field}"
         );
     }
 }

@@ -470,8 +470,8 @@ fn type_section(env: &TestEnv, page: &str, heading: &str) -> String {
 
 fn commands_in_the_manual_work(env: &TestEnv) {
     const STREAMING: &str = "SELECT string_agg(application_name, ' ' ORDER BY application_name) FROM pg_stat_replication WHERE state = 'streaming'";
-    let shell = include_str!("../../docs/shell.md");
-    let archive = include_str!("../../docs/archive.md");
+    let shell = include_str!("../../docs/learning/shell.md");
+    let archive = include_str!("../../docs/learning/archive.md");
     let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
     type_section(env, shell, "### A standby");
     until_answer(env, "p", STREAMING, "s1 s2");

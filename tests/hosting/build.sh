@@ -9,7 +9,7 @@ stage=$1 program=${2:+$(realpath "$2")}
 cd "$(dirname "$0")/../.."
 
 # The tag changes with everything that the image is made of.
-inputs=(assets/hosting/{Dockerfile,entrypoint.sh,requirements.txt,hub,seat} assets/checks.sql docs/{cheat-sheet,checklist}.md tests/hosting/*.Dockerfile)
+inputs=(assets/hosting/{Dockerfile,entrypoint.sh,requirements.txt,hub,seat} assets/checks.sql docs/learning/{cheat-sheet,checklist}.md tests/hosting/*.Dockerfile)
 if [ -n "$program" ]; then
     repository=replab-test/$stage
     inputs+=("$program")

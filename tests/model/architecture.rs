@@ -249,11 +249,11 @@ fn assert_table(page: &str, first_cell: &str, rows: &str) {
 #[test]
 fn docs_list_every_command_quantity_field_and_key() {
     use replab_scenario::fields::{ACTIONS, STEP};
-    let page = "docs/scenario-format.md";
+    let page = "docs/reference/scenario-format.md";
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
     let commands =
         replab_model::cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
-    assert_table("docs/lab-commands.md", "| `sync off", &commands.collect::<String>());
+    assert_table("docs/reference/lab-commands.md", "| `sync off", &commands.collect::<String>());
     let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
         row(
             &q.of
@@ -284,8 +284,8 @@ fn docs_list_every_command_quantity_field_and_key() {
     assert_table(page, "| `chapter`", &others.collect::<String>());
 
     for (page, table) in [
-        ("docs/recordings.md", replab_ui::past::seek_keys_markdown()),
-        ("docs/keys.md", replab_ui::input::bindings::markdown_table()),
+        ("docs/learning/recordings.md", replab_ui::past::seek_keys_markdown()),
+        ("docs/reference/keys.md", replab_ui::input::bindings::markdown_table()),
     ] {
         for table in table.split("\n\n") {
             assert_table(page, table.lines().next().unwrap(), table);
@@ -308,7 +308,7 @@ fn docs_list_every_symptom() {
         });
         format!("| {question} | {problems} | {warnings} |\n")
     });
-    assert_table("docs/why.md", "| Are commits finishing?", &questions.concat());
+    assert_table("docs/learning/why.md", "| Are commits finishing?", &questions.concat());
 
     for (level, heading) in [(Level::Problem, "| problem |"), (Level::Warning, "| warning |")] {
         let mut table = format!("{heading} when | counts after |\n|---|---|---|\n");
@@ -319,7 +319,7 @@ fn docs_list_every_symptom() {
             };
             table += &format!("| `{symptom}` | {} | {grace}|\n", symptom.spec().when);
         }
-        assert_table("docs/why.md", heading, &table);
+        assert_table("docs/learning/why.md", heading, &table);
     }
 }
 
@@ -327,7 +327,7 @@ fn docs_list_every_symptom() {
 #[test]
 fn docs_name_files_that_exist() {
     let root = Path::new(ROOT);
-    let folders = ["docs", "docs/decisions"].map(|folder| fs::read_dir(root.join(folder)).unwrap());
+    let folders = ["docs", "docs/development/decisions"].map(|folder| fs::read_dir(root.join(folder)).unwrap());
     let pages = folders
         .into_iter()
         .flatten()

@@ -1,4 +1,4 @@
-//! `docs/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook`
+//! `docs/learning/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook`
 //! regenerates them.
 
 use std::fs;
@@ -11,7 +11,7 @@ mod pages;
 
 #[test]
 fn handbook_is_up_to_date() {
-    let dir = Path::new(crate::ROOT).join("docs/course");
+    let dir = Path::new(crate::ROOT).join("docs/learning/course");
     let bless = std::env::var_os("REPLAB_BLESS").is_some();
     let lessons = BUILT_IN.read_for_listing().unwrap();
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
@@ -27,7 +27,7 @@ fn handbook_is_up_to_date() {
     }
 
     for gone in there.iter().filter(|file| pages.iter().all(|(name, _)| name != *file)) {
-        assert!(bless, "docs/course/{gone} belongs to no lesson");
+        assert!(bless, "docs/learning/course/{gone} belongs to no lesson");
         fs::remove_file(dir.join(gone)).unwrap();
     }
 
@@ -39,7 +39,7 @@ fn handbook_is_up_to_date() {
         let is = fs::read_to_string(&path).unwrap_or_default();
         assert!(
             is == text,
-            "docs/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook"
+            "docs/learning/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook"
         );
     }
 }

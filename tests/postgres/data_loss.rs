@@ -46,7 +46,7 @@ everywhere! { lessons_writer();
     lesson_07_loss_matches_psql
 }
 
-/// The acknowledged ids, read from the report as docs/report-format.md has it.
+/// The acknowledged ids, read from the report as docs/reference/report-format.md has it.
 fn acked_ids(report: &str) -> HashSet<Id> {
     let report: serde_json::Value = serde_json::from_str(report).unwrap();
     let mut ids = HashSet::new();

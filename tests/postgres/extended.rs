@@ -1,4 +1,4 @@
-//! The extended suite: the tests that are too slow for `cargo test`. docs/testing.md says how to run it.
+//! The extended suite: the tests that are too slow for `cargo test`. docs/development/testing.md says how to run it.
 
 pub mod items;
 mod repeats;
@@ -89,7 +89,7 @@ pub fn runs_alone(test: &str) -> bool {
     ALONE.iter().any(|part| test.contains(part))
 }
 
-/// Whether the run should regenerate the recordings and docs/faults.md.
+/// Whether the run should regenerate the recordings and docs/reference/faults.md.
 pub fn is_blessing() -> bool {
     std::env::var_os("REPLAB_BLESS").is_some()
 }

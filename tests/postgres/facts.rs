@@ -1,4 +1,4 @@
-//! What docs/facts.md says of PostgreSQL, shown on real servers through the lab's own commands, so that a version that
+//! What docs/reference/facts.md says of PostgreSQL, shown on real servers through the lab's own commands, so that a version that
 //! changes one of them is noticed. Slots are in tests/postgres/slots.rs, what a failover loses in
 //! tests/postgres/data_loss.rs.
 
@@ -584,7 +584,7 @@ const DEFAULTS: &[(&str, u32, &str, &str)] = &[
     ("max_locks_per_transaction", 19, "64", "128"),
 ];
 
-/// docs/facts.md, "Differences between versions".
+/// docs/reference/facts.md, "Differences between versions".
 async fn version_differences(mut harness: Harness) {
     let major = major_of(&harness.model().shared.postgres).unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/facts that the classifier
+//! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/reference/facts.md that the classifier
 //! rests on.
 
 use std::time::Duration;
@@ -363,7 +363,7 @@ fn noop() -> replab_runtime::NodeJob {
     }
 }
 
-/// docs/facts.md: what is on the command line wins, and neither ALTER SYSTEM nor the reload says a word.
+/// docs/reference/facts.md: what is on the command line wins, and neither ALTER SYSTEM nor the reload says a word.
 #[lab_test]
 async fn a_rule_on_the_command_line_beats_alter_system() {
     let Some(lab) = Lab::new() else { return };

@@ -245,7 +245,7 @@ fn major(model: Model) -> u32 {
     replab_pg::versions::major_of(&model.shared.postgres).unwrap()
 }
 
-/// A lost slot is refused in other words since 18 (docs/facts.md, "Slots").
+/// A lost slot is refused in other words since 18 (docs/reference/facts.md, "Slots").
 fn refusal(model: Model) -> &'static str {
     if major(model) >= 18 {
         "can no longer access replication slot \"s1\""
@@ -384,7 +384,7 @@ async fn a_low_disk_holds_the_writer(mut harness: Harness) {
     harness.close().await;
 }
 
-/// docs/facts.md, "Slots": below max_wal_size no limit ever shows extended, and unreserved can go back.
+/// docs/reference/facts.md, "Slots": below max_wal_size no limit ever shows extended, and unreserved can go back.
 async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
     harness.command("set wal_keep_size 0").await;
     harness.command("set max_slot_wal_keep_size 16MB").await;

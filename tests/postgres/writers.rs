@@ -1,4 +1,4 @@
-//! The writers and their classifier against real servers: every row of the table in docs/facts that can be made here,
+//! The writers and their classifier against real servers: every row of the table in docs/reference/facts.md that can be made here,
 //! and a ledger that agrees with what plain psql counts.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-"""The hub of a class on one server. compose.yaml starts it, and docs/hosting.md explains its settings."""
+"""The hub of a class on one server. compose.yaml starts it, and docs/teaching/hosting.md explains its settings."""
 
 import os
 import runpy

@@ -6,7 +6,7 @@ use replab_runtime::CHECKS_SQL;
 use crate::app::print::print;
 use crate::cli::exit;
 
-const CHECKLIST: &str = include_str!("../../../docs/checklist.md");
+const CHECKLIST: &str = include_str!("../../../docs/learning/checklist.md");
 
 /// Prints the checklist as Markdown, or its SQL file.
 pub fn run(wants_sql: bool) -> Result<u8> {

@@ -21,7 +21,7 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After this long the startup process of a promoted server may be asleep.
 const WAKE_INTERVAL: Duration = Duration::from_millis(20);
-/// While the checkpointer syncs files it doesn't read a new rule (docs/facts.md, "Lag and detection"). A promotion
+/// While the checkpointer syncs files it doesn't read a new rule (docs/reference/facts.md, "Lag and detection"). A promotion
 /// waits for that no longer than this.
 const RULE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -118,7 +118,7 @@ fn detach_from_upstream(lab: &Context, node: &NodeName) {
 }
 
 /// Waits until a promoted server has left recovery. Its startup process may have asked for a WAL receiver that doesn't
-/// run yet: then it first waits out wal_retrieve_retry_interval (500 ms here; docs/facts.md, "Startup and
+/// run yet: then it first waits out wal_retrieve_retry_interval (500 ms here; docs/reference/facts.md, "Startup and
 /// promotion"). A reload wakes it.
 async fn wait_for_promotion(op: &Operation, node: &NodeName, control: &Control) -> Result<()> {
     let started = Instant::now();

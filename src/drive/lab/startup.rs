@@ -3,7 +3,7 @@
 //! The primary has the most to do, so it starts first. But starting containers takes longest, so standbys don't wait
 //! until it answers: their links stay closed until their upstream has its passwords and slots, so the first thing that
 //! they receive is the stream. Where links are direct, a standby starts only when its upstream is open: a host name
-//! that doesn't exist yet would stall it for a second (docs/decisions/06-bring-up.md).
+//! that doesn't exist yet would stall it for a second (docs/development/decisions/06-bring-up.md).
 //!
 //! Servers are asked only what is necessary: each try at a server that isn't ready costs it a process, and for its
 //! first answer it has to read half of its catalogs. So a standby without downstream nodes is left alone until all

@@ -650,7 +650,7 @@ impl<'a> RejoinRun<'a> {
     }
 
     /// Waits until the node streams on the source's timeline. Right after a promotion, `pg_rewind` may wrongly do
-    /// nothing (docs/facts.md, "Rejoining the old primary"), and such a node also streams for a moment.
+    /// nothing (docs/reference/facts.md, "Rejoining the old primary"), and such a node also streams for a moment.
     async fn wait_for_timeline(&self, control: &Control) -> Result<()> {
         let Self {
             op,

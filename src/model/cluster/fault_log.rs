@@ -12,7 +12,7 @@ const MAX_SPANS: usize = 10_000;
 /// A fault, and how long it lasted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultSpan {
-    /// Its kind in a word: cut, frozen, down and so on (docs/report-format.md lists them).
+    /// Its kind in a word: cut, frozen, down and so on (docs/reference/report-format.md lists them).
     pub kind: String,
     /// The fault in words, with the names of nodes.
     pub what: String,

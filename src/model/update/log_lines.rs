@@ -68,7 +68,7 @@ fn follow_event(model: &mut ModelMut, name: &NodeName, event: LogEvent, line: &L
     }
 }
 
-/// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/facts.md`, "Electing safely").
+/// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/reference/facts.md`, "Electing safely").
 fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node(name) else { return };
 

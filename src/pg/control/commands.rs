@@ -113,7 +113,7 @@ impl Control {
     }
 
     /// Sets `synchronous_standby_names`, reloads, and nudges. Commits that wait under the old rule are released only by
-    /// a standby's next reply: up to 9.8 s later on an idle primary, 5 ms after a nudge (docs/facts.md, "Lag and
+    /// a standby's next reply: up to 9.8 s later on an idle primary, 5 ms after a nudge (docs/reference/facts.md, "Lag and
     /// detection").
     pub async fn set_sync_standby_names(&self, names: &str) -> Result<(), ControlError> {
         self.alter_system("synchronous_standby_names", Some(names)).await?;

@@ -1,4 +1,4 @@
-//! Reads and validates a `course.toml`. The format: docs/own-course.md.
+//! Reads and validates a `course.toml`. The format: docs/teaching/own-course.md.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};

@@ -1,5 +1,5 @@
 //! The key bindings of the main screen, one row each: label, handler and help text. The hint line, the help,
-//! docs/keys.md and the dispatch of keys (`input`) all read this table.
+//! docs/reference/keys.md and the dispatch of keys (`input`) all read this table.
 
 use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
@@ -355,7 +355,7 @@ pub(crate) fn binding_for(key: Key) -> Option<&'static KeyBinding> {
     TABLE.iter().find(|row| row.keys.contains(&key))
 }
 
-/// The table for docs/keys.md.
+/// The table for docs/reference/keys.md.
 pub fn markdown_table() -> String {
     let mut tables = Vec::new();
     for rows in TABLE.chunk_by(|a, b| a.group == b.group) {

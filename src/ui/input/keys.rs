@@ -76,7 +76,7 @@ const NAMED_KEYS: [(Key, &str, KeyCode); 15] = [
 ];
 
 impl fmt::Display for Key {
-    /// Writes it as the screen and docs/keys.md do.
+    /// Writes it as the screen and docs/reference/keys.md do.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some((_, name, _)) = NAMED_KEYS.iter().find(|(key, ..)| key == self) {
             return f.write_str(name);

@@ -1,7 +1,7 @@
-//! The glossary terms, parsed from docs/glossary.md.
+//! The glossary terms, parsed from docs/reference/glossary.md.
 
 /// The file: headings, and a line for each word.
-pub const TEXT: &str = include_str!("../docs/glossary.md");
+pub const TEXT: &str = include_str!("../docs/reference/glossary.md");
 
 /// A word, or a few that belong together.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! A whole term, with the commands of docs/hosting.md.
+//! A whole term, with the commands of docs/teaching/hosting.md.
 
 use std::collections::BTreeMap;
 use std::fs;

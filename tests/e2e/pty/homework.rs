@@ -1,4 +1,4 @@
-//! Homework as docs/homework.md describes it, from `replab new` to the table of grades. The students play by keys, on
+//! Homework as docs/teaching/homework.md describes it, from `replab new` to the table of grades. The students play by keys, on
 //! real servers.
 
 use std::fs;
@@ -137,10 +137,10 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     finish(&env, eve, "1 of 1 tasks solved by you, 0 of 1 questions right");
 
     let table = teacher(&env, "grade in --lesson hw.toml --report grades.json");
-    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/homework.md")).unwrap();
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/teaching/homework.md")).unwrap();
     assert!(
         manual.contains(&format!("```text\n{table}```")),
-        "docs/homework.md has another table than\n{table}"
+        "docs/teaching/homework.md has another table than\n{table}"
     );
     let grades: serde_json::Value = serde_json::from_slice(&fs::read(env.path().join("grades.json")).unwrap()).unwrap();
     let learner = |student: usize| &grades["students"][student]["hand_ins"][0]["learner"];

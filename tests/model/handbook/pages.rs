@@ -10,7 +10,7 @@ use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
-                    servers. [Teaching a class](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe page of an exercise reveals its cause and a solution, \
+                    servers. [Teaching a class](../../teaching/class.md) says what to play when. [The pages for browsers](../../teaching/pages.md) also have the animations.\n\nThe page of an exercise reveals its cause and a solution, \
                     so play the exercise before you read it.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
         .to_owned();
     for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {

@@ -190,7 +190,7 @@ fn words_on_the_screen_are_explained() {
     assert_eq!(
         terms().count(),
         entries.count(),
-        "a line of docs/glossary.md is no entry"
+        "a line of docs/reference/glossary.md is no entry"
     );
 
     for term in terms() {

@@ -127,7 +127,7 @@ pub enum Symptom {
 }
 
 impl Symptom {
-    /// The word for the tables of docs/faults.md, whose head explains it.
+    /// The word for the tables of docs/reference/faults.md, whose head explains it.
     pub fn description(self) -> &'static str {
         match self {
             Self::Continues => "continue",

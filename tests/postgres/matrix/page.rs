@@ -1,4 +1,4 @@
-//! Renders the fault table as docs/faults.md. Each cell asserts the symptom that the table has for it.
+//! Renders the fault table as docs/reference/faults.md. Each cell asserts the symptom that the table has for it.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use super::faults::{BETWEEN_MASTERS, FAULTS, Injection, MODES, MatrixFault, Mode
 const HEAD: &str = "\
 # Faults and what they do
 
-The [extended suite](testing.md) runs each fault on real servers, and checks these tables. The clients' commits:
+The [extended suite](../development/testing.md) runs each fault on real servers, and checks these tables. The clients' commits:
 
 - *continue*.
 - *pause* until `wal_sender_timeout` (60 s by default) drops the standby.
@@ -20,7 +20,7 @@ The [extended suite](testing.md) runs each fault on real servers, and checks the
 
 #[lab_test]
 fn manual_matches_the_fault_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/faults.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/faults.md");
     if crate::extended::is_blessing() {
         fs::write(path, render()).unwrap();
     }

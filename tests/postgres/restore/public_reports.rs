@@ -1,4 +1,4 @@
-//! Accidents from public bug reports; docs/archive.md has their links.
+//! Accidents from public bug reports; docs/learning/archive.md has their links.
 
 use replab_model::cluster::journal::Tone;
 

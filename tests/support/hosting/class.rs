@@ -84,10 +84,10 @@ impl Class {
         command
     }
 
-    /// Runs a line of docs/hosting.md, and returns what it prints.
+    /// Runs a line of docs/teaching/hosting.md, and returns what it prints.
     #[track_caller]
     pub fn as_in_manual(&self, line: &str) -> String {
-        let manual = fs::read_to_string(repository_file("docs/hosting.md")).unwrap();
+        let manual = fs::read_to_string(repository_file("docs/teaching/hosting.md")).unwrap();
         assert!(manual.contains(line), "the manual lacks: {line}");
         output_of(&mut self.shell(line))
     }

@@ -1,7 +1,7 @@
 //! The election: picks the most advanced standby once enough have answered.
 //!
 //! FIRST or ANY k of n listed standbys: every acknowledged write is on at least k of them, so of any n-k+1
-//! at least one has it, and the most advanced of those that answer has it too (`docs/facts.md`, "Electing
+//! at least one has it, and the most advanced of those that answer has it too (`docs/reference/facts.md`, "Electing
 //! safely"). Fewer answers prove nothing. "Most advanced" is the greatest of received and replayed.
 
 use serde::{Deserialize, Serialize};

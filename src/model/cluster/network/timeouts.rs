@@ -1,6 +1,6 @@
 //! Which timeout ends a silent link, and when: `wal_sender_timeout` on the upstream's side, `wal_receiver_timeout` on
 //! the standby's, each counted from the last message that this side received. Until then PostgreSQL calls the link
-//! streaming on both sides (`docs/facts.md`, "Cutting the network"). A closed connection is noticed at once and never
+//! streaming on both sides (`docs/reference/facts.md`, "Cutting the network"). A closed connection is noticed at once and never
 //! counted here.
 
 use crate::cluster::failover::detector::FailoverCause;

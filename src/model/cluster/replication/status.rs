@@ -350,7 +350,7 @@ fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
     has_reported || (node.is_down() && upstream.is_down())
 }
 
-/// `replay_lag` keeps its last value once idle (`docs/facts.md`, "Lag and detection"), so it counts only while bytes
+/// `replay_lag` keeps its last value once idle (`docs/reference/facts.md`, "Lag and detection"), so it counts only while bytes
 /// are behind. If the standby doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age
 /// of its last replayed commit counts.
 fn replay_lag_us(bytes_behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {

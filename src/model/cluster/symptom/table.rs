@@ -1,4 +1,4 @@
-//! The table of symptoms. The lists in `docs/why.md` are generated from it.
+//! The table of symptoms. The lists in `docs/learning/why.md` are generated from it.
 
 use serde::{Deserialize, Serialize};
 

@@ -14,7 +14,7 @@ use crate::vocabulary::text::joined;
 /// The table that the clients write to.
 pub const WRITES_TABLE: &str = "replab.writes";
 
-/// What the client learned of one write. Never decided by time; see `docs/decisions/05-durability-guarantees.md`.
+/// What the client learned of one write. Never decided by time; see `docs/development/decisions/05-durability-guarantees.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Ack {
     /// `CommandComplete` with the expected tag.

@@ -216,7 +216,7 @@ pub(super) fn syntax_error() -> ConditionError {
 fn unknown_quantity(name: &str) -> ConditionError {
     ConditionError(match closest_spelling(name, QUANTITIES.iter().map(|q| q.name)) {
         Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
-        None => format!("there is no quantity `{name:.30}`; docs/scenario-format.md lists them"),
+        None => format!("there is no quantity `{name:.30}`; docs/reference/scenario-format.md lists them"),
     })
 }
 
