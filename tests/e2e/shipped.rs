@@ -25,7 +25,7 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let listed = output_text(&replab(&env, &["list"]));
     assert!(
-        listed.contains("07  A failover with a rule, and without, 9 min  [recorded: replab replay 07]"),
+        listed.contains("07  Data loss in a failover: async and sync, 9 min  [recorded: replab replay 07]"),
         "{listed}"
     );
     let shown = replab(&env, &["replay", "07", "--headless"]);
@@ -111,7 +111,7 @@ fn shipped_recordings_are_offered_when_none_are_saved() {
     terminal.until_text("Split brain");
     terminal.keys("\x1b[B\r");
     terminal.until_text("▶ replay");
-    terminal.until_text("A failover with a rule, and without");
+    terminal.until_text("Data loss in a failover: async and sync");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
 
