@@ -298,9 +298,9 @@ const BUILD_A_STANDBY: &[Detour] = &[
             Key("f"),
             Sees("use the shell and SQL"),
             Shell("p", r#"psql -c "CREATE ROLE replicator REPLICATION""#),
-            Sees("The role replicator lacks LOGIN"),
+            Sees("The role replicator needs LOGIN"),
             Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
-            Sees("The role replicator lacks REPLICATION"),
+            Sees("The role replicator needs REPLICATION"),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
             ForgetsReload(
                 "p",
@@ -339,7 +339,7 @@ const BUILD_A_STANDBY: &[Detour] = &[
             ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
-            Sees("The setting matches no standby, so all commits wait"),
+            Sees("The setting matches no standby, so all commits are waiting"),
         ],
     ),
 ];
@@ -373,9 +373,9 @@ const FAIL_OVER: &[Detour] = &[
             ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
             Shell("s1", "pg_ctl reload"),
-            Sees("asks for a slot that s2 doesn't have"),
+            Sees("is asking for a slot that s2 doesn't have"),
             Shell("s1", "psql -c 'ALTER SYSTEM RESET primary_conninfo'; pg_ctl reload"),
-            Sees("doesn't lead to s2 yet"),
+            Sees("doesn't point to s2 yet"),
         ],
     ),
     (
@@ -391,7 +391,7 @@ const SUBSCRIBE: &[Detour] = &[
             Shell("b", "psql -c 'CREATE USER replicator REPLICATION'"),
             Sees("The role is on b, but b needs it to log in to server a"),
             Shell("a", "psql -c 'CREATE USER replicator REPLICATION'"),
-            Sees("The role replicator may not read products yet"),
+            Sees("The role replicator can't read products yet"),
             Shell("a", "psql -c 'DROP ROLE replicator'"),
         ],
     ),
@@ -402,7 +402,7 @@ const SUBSCRIBE: &[Detour] = &[
                 "b",
                 r#"psql -c "CREATE SUBSCRIPTION s CONNECTION 'host=$A_HOST port=$A_PORT dbname=lab user=replab' PUBLICATION shop""#,
             ),
-            Sees("b has no table products yet"),
+            Sees("b has no products table yet"),
         ],
     ),
     (
@@ -504,7 +504,7 @@ const RESTART_ALL: &[Detour] = &[
         "Restart all three",
         &[
             Shell("p", "patronictl restart lab s1 --force"),
-            Sees("s2 still needs its restart"),
+            Sees("s2 still needs a restart"),
         ],
     ),
 ];
