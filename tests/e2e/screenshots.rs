@@ -113,7 +113,7 @@ fn pictures_of_the_main_screens() {
     lesson.until_text("s1 is synchronous now");
     lesson.until_text("Space  continues");
     lesson.keys(" ");
-    lesson.until_text("as long as s1 stays away");
+    lesson.until_text("as long as s1 stays down");
     save(&lesson, "screen-question");
     drop(lesson);
 

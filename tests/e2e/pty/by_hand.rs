@@ -207,7 +207,7 @@ const DIVERGED: &[Detour] = &[
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
-    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("not rewound yet")]),
+    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("been rewound yet")]),
 ];
 
 const FULL_DISK: &[Detour] = &[

@@ -59,7 +59,7 @@ fn answer(terminal: &mut Terminal, key: &str) {
 fn open_task(terminal: &mut Terminal, hints: usize) {
     terminal.keys(" ");
     terminal.until_text("H for a hint");
-    for hint in &["Which server do the commits wait for?", "starts a server"][..hints] {
+    for hint in &["Which server are the commits waiting for?", "starts a server"][..hints] {
         terminal.keys("H");
         terminal.until_text(hint);
     }
