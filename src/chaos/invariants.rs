@@ -53,7 +53,7 @@ pub fn violations(model: Model, since: Stamp) -> Vec<String> {
             found.push(format!("{name} could not be read: {why}"));
         } else if tally.differing > 0 {
             found.push(format!(
-                "{name} streams, and differs from {primary} by {} rows",
+                "{name} is streaming, but differs from {primary} by {} rows",
                 tally.differing
             ));
         }
@@ -115,7 +115,7 @@ mod tests {
             ("s1 could not be read: down", |_, v| {
                 node(v, "s1").unreadable = Some("down".into());
             }),
-            ("s1 streams, and differs from p by 7 rows", |_, v| {
+            ("s1 is streaming, but differs from p by 7 rows", |_, v| {
                 node(v, "s1").differing = 7;
             }),
             ("were not read", |_, v| v.at = Stamp(4)),

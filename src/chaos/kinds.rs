@@ -90,7 +90,7 @@ pub const KINDS: &[ChaosFaultKind] = &[
     },
     ChaosFaultKind {
         name: "release",
-        help: "commits that wait for a standby are cancelled, or their sessions terminated",
+        help: "commits that are waiting for a standby are cancelled, or their sessions terminated",
         changes_primary: false,
         plan: |rng, _| {
             let command = if rng.chance(60) { "cancel" } else { "terminate" };

@@ -65,7 +65,9 @@ pub fn generate_scenario_draft(seed: u64, length_ms: u64) -> Draft {
 
     Draft {
         title: format!("Chaos, seed {seed}, under Patroni"),
-        summary: "Faults of nodes, Patroni, etcd and links. After each round Patroni must have repaired the cluster, and no guaranteed write may be missing".to_owned(),
+        summary: "Faults in nodes, Patroni, etcd and links. After each round Patroni must have repaired the cluster, \
+            and no guaranteed write may be missing"
+            .to_owned(),
         topology: with_chaos_settings(Topology::under_patroni(plan)),
         writer: WriterPlan {
             rate: Rate::PerSecond(40),

@@ -118,30 +118,30 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
         let name = &node.name;
         let sample = match &node.sample {
             Some(sample) if node.is_responding() => sample,
-            _ => return Err(format!("{name} doesn't answer")),
+            _ => return Err(format!("{name} isn't responding")),
         };
         if node.sample_started_at().is_none_or(|started| started < since) {
-            return Err(format!("{name} has not been sampled since"));
+            return Err(format!("{name} has not been sampled again yet"));
         }
 
         let timeline = primary.sample.as_ref().map(|sample| sample.timeline);
         let should_be_primary = *name == primary.name;
         match (sample.role, should_be_primary) {
             (Role::Primary, false) => return Err(format!("{name} is a primary too")),
-            (Role::Standby, true) => return Err(format!("{name} is a standby, and should be the primary")),
+            (Role::Standby, true) => return Err(format!("{name} is a standby, but should be the primary")),
             (Role::Standby, false) if !node.follows(&primary.name) => {
-                return Err(format!("{name} doesn't follow {}", primary.name));
+                return Err(format!("{name} isn't following {}", primary.name));
             }
             (Role::Standby, false) if !is_streaming(model, node) => {
                 return Err(format!(
-                    "{name} doesn't stream from {}: {}",
+                    "{name} isn't streaming from {}: {}",
                     primary.name,
                     describe_link(model, node)
                 ));
             }
             (Role::Standby, false) if Some(sample.timeline) != timeline => {
                 return Err(format!(
-                    "{name} is on timeline {}, and not on that of {}",
+                    "{name} is on timeline {}, not on {}'s timeline",
                     sample.timeline, primary.name
                 ));
             }

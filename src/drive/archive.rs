@@ -143,11 +143,14 @@ async fn wait_until_archived(control: &Control, segment: Segment, failed_before:
             && archiver.failed > failed_before
             && archiver.failing_file.is_some()
         {
-            return Ok(Some("its archive_command fails".to_owned()));
+            return Ok(Some("its archive_command is failing".to_owned()));
         }
 
         if !polling.retry().await {
-            return Ok(Some(format!("it still waits after {} s", ARCHIVE_TIMEOUT.as_secs())));
+            return Ok(Some(format!(
+                "it is still waiting after {} s",
+                ARCHIVE_TIMEOUT.as_secs()
+            )));
         }
     }
     Ok(None)

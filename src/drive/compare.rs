@@ -149,12 +149,12 @@ pub async fn run_comparison(op: &Operation, subject: ComparisonSubject, bench: &
         && undone.is_err()
     {
         let rule_note = if subject == ComparisonSubject::Rules {
-            ", and the rule that was tried stays until then"
+            ", and the rule being tested stays in force until then"
         } else {
             ""
         };
         return Err(Failure::Other(format!(
-            "{why}; {} is cleaned up when it restarts{rule_note}",
+            "{why}; {} will be cleaned up when it restarts{rule_note}",
             bench.primary
         )));
     }

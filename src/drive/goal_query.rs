@@ -61,7 +61,7 @@ async fn run_shell_query(lab: &Context, query: &GoalQuery) -> Result<String> {
 async fn read_value(lab: &Context, query: &GoalQuery) -> Result<String> {
     if query.in_shell {
         let answer = timeout(LIMITS.time, run_shell_query(lab, query)).await;
-        return answer.map_err(|_| Failure::Other(format!("{} doesn't answer", query.node)))?;
+        return answer.map_err(|_| Failure::Other(format!("{} isn't responding", query.node)))?;
     }
     select_value(lab, &query.node, &query.text, lab.sql_privileges(true)).await
 }
@@ -71,14 +71,14 @@ async fn select_value(lab: &Context, node: &NodeName, query: &str, privileges: P
         .control_connection(node)?
         .run_sql_text(privileges, &sql::read_only(query), LIMITS)
         .await;
-    let response = response.map_err(|_| Failure::Other(format!("{node} doesn't answer")))?;
+    let response = response.map_err(|_| Failure::Other(format!("{node} isn't responding")))?;
 
     let is_unfinished = response.unfinished;
     let result = to_sql_result(response);
 
     match (result.error, result.rows.first().map(Vec::as_slice)) {
         (Some((_, message)), _) => Err(Failure::Other(message)),
-        _ if is_unfinished => Err(Failure::Other(format!("{node} doesn't answer"))),
+        _ if is_unfinished => Err(Failure::Other(format!("{node} isn't responding"))),
         (None, Some([value])) if result.more == 0 => Ok(value.clone().unwrap_or_else(|| "NULL".to_owned())),
         (None, Some(_)) => Err(Failure::Other("more than one value".to_owned())),
         (None, None) => Err(Failure::Other("no rows".to_owned())),

@@ -140,7 +140,7 @@ async fn require_prompt_replay(lab: &Context, node: &NodeName) -> Result<()> {
     }
 
     Err(Failure::Other(format!(
-        "{node} has not replayed within {} s the WAL that it had received",
+        "{node} did not finish replaying the WAL it had received within {} s",
         CATCH_UP_TIMEOUT.as_secs()
     )))
 }
@@ -239,7 +239,7 @@ async fn wait_for_catch_up(op: &Operation, old_primary: &NodeName, node: &NodeNa
     let replayed = sample.replayed.unwrap_or_default();
     if replayed <= end {
         return Err(Failure::Other(format!(
-            "{node} has replayed up to {replayed} only; {old_primary}'s last record is at {end}"
+            "{node} has only replayed up to {replayed}; {old_primary}'s last record is at {end}"
         )));
     }
 
@@ -286,7 +286,7 @@ async fn has_left_recovery(lab: &Context, node: &NodeName) -> bool {
 
 async fn restart_old_primary(op: &Operation, old_primary: &NodeName, why: Failure) -> Failure {
     match node::start(op, old_primary).await {
-        Ok(()) => Failure::Other(format!("{why}; {old_primary} is started again and stays the primary")),
+        Ok(()) => Failure::Other(format!("{why}; {old_primary} was started again and stays the primary")),
         Err(also) => Failure::Other(format!(
             "{why}; {old_primary} was stopped for it and failed to restart: {also}"
         )),

@@ -205,7 +205,7 @@ pub async fn wait_for_standbys_to_replay(lab: &Context, primary: &NodeName) -> R
         if !poll_until_true(REPLAY_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_replayed)).await? {
             let limit = REPLAY_TIMEOUT.as_secs();
             return Err(Failure::Other(format!(
-                "{name} has not replayed the WAL of {primary} within {limit} s"
+                "{name} did not replay {primary}'s WAL within {limit} s"
             )));
         }
     }

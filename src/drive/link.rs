@@ -159,10 +159,10 @@ pub async fn move_relays_if_firewalled(
         .runtime
         .firewall_allow_command()
         .map_or(String::new(), |command| format!(" ({command})"));
-    let why = format!("no connection of {standby} reaches this host at {host} port {port}");
+    let why = format!("no connection from {standby} is reaching this host at {host} port {port}");
     if let Err(refusal) = lab.runtime.move_relays_to_sidecar(&why).await {
         *lab.no_relay_reason() = Some(format!(
-            "{why}; a firewall probably drops them. A relay sidecar can't be used either: {}. Allow TCP \
+            "{why}; a firewall is probably dropping the packets. A relay sidecar can't be used either: {}. Allow TCP \
              from the lab's network to this host{allow}, then `reset`",
             refusal.why
         ));
@@ -208,8 +208,8 @@ pub fn firewall_failure(
 
 fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> String {
     format!(
-        "no connection of {standby} has reached this host, though nothing is wrong with its link to {upstream}; a firewall \
-         probably drops them: allow them ({command}), or `reset`"
+        "no connection from {standby} has reached this host, though nothing is wrong with its link to {upstream}; a \
+         firewall is probably dropping the packets: allow them ({command}), or `reset`"
     )
 }
 
@@ -405,7 +405,7 @@ pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
         .flatten()
         .collect();
     if both.is_empty() {
-        "carries everything".to_owned()
+        "passes all traffic".to_owned()
     } else {
         both.join("; ")
     }

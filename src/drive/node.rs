@@ -152,7 +152,7 @@ pub async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
 /// Waits for the server's last log lines: they are still in transit, and belong to the failure.
 async fn startup_exit_failure(node: &NodeName) -> Failure {
     sleep(LIVENESS_INTERVAL).await;
-    Failure::Other(format!("{node} ended while it started"))
+    Failure::Other(format!("{node} exited during startup"))
 }
 
 /// Waits until the server answers; an error as soon as it has ended, or its log shows that it never will.
@@ -162,7 +162,7 @@ pub async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control)
         failure = wait_for_exit(lab, node) => Err(failure),
         () = wait_for_lasting_stream_error(lab, node) => {
             // A standby that has enough WAL opens before it tries to stream, so one more attempt decides.
-            let why = format!("{node} accepts no connections until it has more WAL, and can't stream");
+            let why = format!("{node} won't accept connections until it has more WAL, and it can't stream");
             control.wait_until_ready(Duration::ZERO).await.or(Err(Failure::Other(why)))
         }
     }
@@ -197,7 +197,7 @@ pub async fn alter_setting_on_nodes(op: &Operation, nodes: &[NodeName], name: &s
         // ALTER SYSTEM would change nothing now, and might keep the server from starting next time.
         if control.has_row(&sql::needs_restart(name)).await.unwrap_or(false) {
             return Err(Failure::Other(format!(
-                "{name} takes effect only when a server starts; `set` changes what a reload can"
+                "{name} takes effect only when a server starts; `set` only changes settings that a reload can apply"
             )));
         }
 

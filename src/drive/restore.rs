@@ -152,15 +152,15 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
         .unwrap_or_default();
 
     tokio::select! {
-        () = removed.cancelled() => return Err(Failure::Other(format!("{name} was removed meanwhile"))),
+        () = removed.cancelled() => return Err(Failure::Other(format!("{name} was removed in the meantime"))),
         stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
-            stopped.map_err(|_| Failure::Other(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
+            stopped.map_err(|_| Failure::Other(format!("recovery timed out after {} s", TIMEOUT.as_secs())))??;
         }
         _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure::Other("the server ended during recovery".to_owned())),
     }
 
     op.steps
-        .record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
+        .record_note("(to save time, the lab turns fsync off up to this point; don't do that on a real server)");
     let control = control.with_long_timeout();
     control.alter_system(restore::FSYNC, None).await?;
 

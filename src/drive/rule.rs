@@ -46,7 +46,8 @@ pub async fn apply_sync_rule(
     if !wait_until_effective(&control, APPLY_TIMEOUT).await? {
         let limit = APPLY_TIMEOUT.as_secs();
         return Err(Failure::Other(format!(
-            "the rule is set, but {node} may not follow it yet: its checkpointer has been busy for {limit} s. Commits wait only after that"
+            "the rule is set, but {node} may not be enforcing it yet: its checkpointer has been busy for {limit} s. \
+             Commits won't wait until the checkpointer picks up the rule"
         )));
     }
 

@@ -110,7 +110,7 @@ impl Session {
             })),
             Err(Some(error)) => Ok(Err(error)),
             Err(None) => {
-                let why = lost.unwrap_or_else(|| format!("the statement has not ended within {} s", time.as_secs()));
+                let why = lost.unwrap_or_else(|| format!("the statement did not finish within {} s", time.as_secs()));
                 Err(Failure::Other(format!("{node}: {why}{waited}")))
             }
         }
@@ -140,7 +140,7 @@ impl Session {
             if let Some(wait) = found.pop().as_deref().map(sanitized_statement)
                 && shown.as_ref() != Some(&wait)
             {
-                let text = format!("waits for {wait}");
+                let text = format!("waiting for {wait}");
                 *shown = Some(wait);
                 self.show_activity(text).await;
             }
@@ -154,7 +154,7 @@ impl Session {
 }
 
 fn silence_error(node: &NodeName) -> Failure {
-    Failure::Other(format!("{node} has not answered for {} s", SILENCE_TIMEOUT.as_secs()))
+    Failure::Other(format!("{node} has not responded for {} s", SILENCE_TIMEOUT.as_secs()))
 }
 
 /// Whether a statement ran out of time or didn't get a lock. 57014 is query_canceled, as after `statement_timeout`.

@@ -102,7 +102,7 @@ pub async fn provoke_conflict(op: &Operation, kind: ConflictKind, pair: &Replica
     link::set_traffic_blocked(lab, &pair.nodes, false).await;
     let refused = written?;
     op.steps
-        .record_note(format!("relays between {a} and {b}: carry everything"));
+        .record_note(format!("relays between {a} and {b}: pass all traffic"));
     let copies = compare_item_copies(&op.lab, pair, &before).await?;
 
     // A refused write makes no conflict, so there is none to wait for.

@@ -67,7 +67,7 @@ pub fn shell_banner(lab: &Context, node: &NodeName) -> Vec<String> {
     };
 
     let mut lines = vec![
-        format!("A shell for {node}, {location}. exit leaves."),
+        format!("A shell for {node}, {location}. Type exit to leave."),
         "psql and pg_ctl act on this node. edit $PGDATA/FILE opens your editor.".to_owned(),
     ];
     let others: Vec<NodeName> = lab.node_names().into_iter().filter(|other| other != node).collect();
@@ -137,7 +137,7 @@ pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> Action
         Ok(Ok(0)) => return Ok(OpOutput::Printed(printed)),
         Ok(Ok(code)) => format!("exit code {code}"),
         Ok(Err(why)) => why.to_string(),
-        Err(_) => format!("not done after {} s", SCRIPT_TIMEOUT.as_secs()),
+        Err(_) => format!("timed out after {} s", SCRIPT_TIMEOUT.as_secs()),
     };
     if printed.is_empty() {
         return Err(Failure::Other(why));

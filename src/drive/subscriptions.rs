@@ -253,7 +253,7 @@ async fn drop_and_list_leftovers(op: &Operation, subscription: &ResolvedSubscrip
     op.steps.record_sql(publisher, sql::drop_slot(&name));
     let slot_dropped = async { drop_slot(&op.lab.control_connection(publisher)?, &name).await };
     if let Err(why) = slot_dropped.await {
-        leftovers.push(format!("{publisher} still keeps WAL for {name}: {why}"));
+        leftovers.push(format!("{publisher} is still keeping WAL for {name}: {why}"));
     }
     leftovers
 }

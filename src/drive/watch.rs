@@ -117,9 +117,8 @@ async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchA
 
 /// The first reading of every node. It fails if the query fails on every server that answers.
 pub(super) async fn read_all_nodes(op: &Operation, query: &str) -> ActionResult {
-    op.steps.record_note(format!(
-        "every node, again and again, read-only as replab_lesson: {query}"
-    ));
+    op.steps
+        .record_note(format!("every node, repeatedly, read-only as replab_lesson: {query}"));
 
     let nodes = op.lab.node_names();
     let logins = nodes

@@ -17,7 +17,7 @@ use super::{Problem, Transaction, TrialReport, hash};
 const COMPARED_TRANSACTIONS: usize = 100;
 
 const USE_A_KEY: &str = "Give each write a key that the client chooses once, store it in the same transaction, and retry with ON CONFLICT DO NOTHING.";
-const UNLOGGED: &str = "Unlogged tables lose their rows in a failover: run the trial `disconnect`.";
+const UNLOGGED: &str = "Unlogged tables lose their rows in a failover: run the `disconnect` trial.";
 const USE_CHECK: &str = "Write a value that identifies each operation, or state the invariant with --check.";
 
 /// What the program learned about a transaction.
@@ -390,7 +390,7 @@ impl<'a> Committed<'a> {
         let why = format!("{twice}. The first {first}, and the second {}.", again.describe());
         let advice = match again.updated_columns().join(" and ").as_str() {
             "" => USE_A_KEY.to_owned(),
-            columns => format!("{USE_A_KEY} If the change of {columns} does no harm, use --ignore-column."),
+            columns => format!("{USE_A_KEY} If the change to {columns} is harmless, use --ignore-column."),
         };
         Retry::Duplicate(Problem::new(why, advice))
     }

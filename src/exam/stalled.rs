@@ -18,8 +18,8 @@ const RECONNECT: &str = "Every thread and worker must catch the error and reconn
 const ANY_SERVER: &str = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
 const LEFTOVER: &str =
     "Look for a row that the interrupted work has left behind, such as a job that stays marked as running.";
-pub(super) const SESSION_STATE: &str =
-    "A new connection has no SET, such as search_path, and no prepared statements: repeat them after each reconnect.";
+pub(super) const SESSION_STATE: &str = "A new connection loses session settings, such as search_path, and \
+     prepared statements: set them up again after each reconnect.";
 
 /// What the program did before a fault, and has not done since the cluster recovered.
 #[derive(Debug, Default)]
@@ -108,7 +108,7 @@ impl Stalled {
 
         if lines.is_empty() {
             let tables = self.tables(Regularity::Regular);
-            lines.extend(tables.iter().map(|table| format!("nothing writes to {table}")));
+            lines.extend(tables.iter().map(|table| format!("nothing is writing to {table}")));
             advice.push(RECONNECT);
         }
 
@@ -143,7 +143,7 @@ impl Stalled {
         );
         Some(Problem::new(
             why,
-            "Raise --warm-up, so that the exam sees whether it is regular work.",
+            "Raise --warm-up, so that the exam can tell whether it is regular work.",
         ))
     }
 
@@ -154,7 +154,8 @@ impl Stalled {
             return None;
         }
         Some(format!(
-            "Not checked, as too seldom. For a slow job, set --warm-up to four of its periods and --recover to two:\n{}",
+            "Not checked, because they ran too rarely. For a slow job, set --warm-up to four times its interval and \
+             --recover to twice its interval:\n{}",
             list_first(&statements)
         ))
     }

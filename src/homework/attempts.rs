@@ -84,10 +84,7 @@ pub(super) fn score(
         let word = rule.word();
         chosen.flags.push(Flag {
             kind: FlagKind::SeveralAttempts,
-            why: format!(
-                "their points are {all}; attempt {} counts (--attempt {word})",
-                number + 1
-            ),
+            why: format!("they scored {all}; attempt {} counts (--attempt {word})", number + 1),
             needs_attention: attempts.iter().any(|attempt| attempt.points > points),
         });
     }

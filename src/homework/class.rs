@@ -46,14 +46,14 @@ impl GradedFile {
         if submitter.is_none() && is_placeholder_name(&student) {
             flag(
                 FlagKind::NoName,
-                format!("\"{student}\" is nobody's name: ask who sent this file"),
+                format!("\"{student}\" is not a real name: ask who sent this file"),
             );
         }
         if lesson.is_none() {
             let title = clip_chars(&played.script.title, 80);
             flag(
                 FlagKind::UnknownLesson,
-                format!("name the file of \"{title}\" with --lesson"),
+                format!("pass the file for \"{title}\" with --lesson"),
             );
         }
         if let Some(change) = change {
@@ -102,7 +102,7 @@ impl GradedFile {
         if let (Some(seed), Some(drill)) = (assignment.seed, &played.script.drill) {
             let variant_of = |seed| Drill::index_for_seed(seed, drill.variants.len());
             if variant_of(seed) != variant_of(drill.seed) {
-                let why = format!("it was played with seed {}, but the course has {seed}", drill.seed);
+                let why = format!("it was played with seed {}, but the course uses {seed}", drill.seed);
                 self.add_flag(FlagKind::OtherSeed, why);
             }
         }

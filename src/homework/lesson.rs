@@ -163,8 +163,8 @@ impl TeacherLesson {
 
         let effect = match (report.questions.len() + report.tasks.len()).saturating_sub(pairs.len()) {
             0 => "all questions and tasks were graded".to_owned(),
-            1 => "1 question or task is affected, and has no points".to_owned(),
-            unpaired => format!("{unpaired} questions or tasks are affected, and have no points"),
+            1 => "1 question or task is affected, and earns no points".to_owned(),
+            unpaired => format!("{unpaired} questions or tasks are affected, and earn no points"),
         };
         let change = self
             .describe_change(played)

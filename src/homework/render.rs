@@ -149,7 +149,7 @@ pub fn render_text(grades: &Grades) -> String {
     }
 
     let lists = [
-        ("Questions that most got wrong", mostly_wrong_question_lines(grades)),
+        ("Most-missed questions", mostly_wrong_question_lines(grades)),
         ("Flags (!)", flag_lines(grades)),
         ("Not graded", skipped_file_lines(grades)),
     ];

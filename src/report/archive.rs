@@ -178,7 +178,7 @@ pub(super) fn findings(report: &Report) -> impl Iterator<Item = String> {
         }
 
         Some(format!(
-            "the restored copy {} lacked {}",
+            "the restored copy {} was missing {}",
             restore.node,
             count_with_noun(missing, "acknowledged write")
         ))

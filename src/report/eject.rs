@@ -111,7 +111,7 @@ impl EjectPlan<'_> {
     }
 
     fn render_node_settings(&self, node: &NodePlan) -> String {
-        let mut text = format!("\n# {}: what differs from PostgreSQL's defaults.\n", node.name);
+        let mut text = format!("\n# {}: settings that differ from PostgreSQL's defaults.\n", node.name);
         let mut line = |name: &str, value: &str| text += &format!("{name} = {}\n", quote_conf_value(value));
         if node.upstream.is_none() {
             if self.has_subscriptions() {
@@ -149,7 +149,7 @@ impl EjectPlan<'_> {
 
     fn render_compose_file(&self) -> String {
         let mut text = format!(
-            "# PostgreSQL {} as replab had it. README.md explains how to start.\nservices:\n",
+            "# PostgreSQL {} as it was set up in replab. README.md explains how to start.\nservices:\n",
             self.major
         );
         for (number, node) in self.topology().nodes.iter().enumerate() {

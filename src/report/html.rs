@@ -174,7 +174,7 @@ fn write_charts(page: &mut Markup, model: Model) {
         .map_or(String::new(), |group| format!(": group {group}"));
     page.text_element("h2", &[], &format!("Over time{group_suffix}"));
     if !model.fault_log.is_empty() {
-        page.text_element("p", &[], "A shaded band is a fault while it lasted.");
+        page.text_element("p", &[], "Each shaded band shows when a fault was active.");
     }
 
     let mut draw = |title, series, scale, format_value: fn(f64) -> String| {

@@ -251,7 +251,7 @@ impl LearnerReport {
 
         let questions = self.questions.iter().map(|question| {
             let result = match question.first_answer {
-                _ if question.skipped => "passed by a jump",
+                _ if question.skipped => "skipped by a jump",
                 None => "not answered",
                 Some(_) if question.right => "right",
                 Some(_) => "wrong",
@@ -300,6 +300,6 @@ impl LearnerReport {
                 let note = format!("{} {text}", count_with_noun(count as u64, noun));
                 ReportRow::new(Tone::Plain, ["", note.as_str(), ""])
             });
-        section("Commands given", &["At", "Command", ""], commands.chain(notes))
+        section("Commands entered", &["At", "Command", ""], commands.chain(notes))
     }
 }

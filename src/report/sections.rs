@@ -181,7 +181,7 @@ fn group_durability_verdict(model: Model) -> (Tone, String) {
         if tone == Tone::Good {
             tone = Tone::Warn;
         }
-        text = format!("{text}, as far as known: {age}");
+        text = format!("{text}, as far as is known: {age}");
     }
 
     if let Some(group) = &model.group_name {
@@ -298,7 +298,7 @@ fn chapters_section(script: &Script) -> ReportSection {
             let name = script.chapter_of(*step).map_or("", |(_, name)| name);
             ReportRow::plain([name, &format_stamp(*began), scene])
         });
-    section("Chapters", &["Chapter", "Started at", "The cluster then"], rows)
+    section("Chapters", &["Chapter", "Started at", "Cluster state"], rows)
 }
 
 /// The questions whose answers were shown, with what the learner answered.
@@ -517,7 +517,7 @@ fn nodes_section(report: &Report) -> ReportSection {
 
     let head = [
         "Node",
-        "Rows of the writer",
+        "Writer's rows",
         "Acknowledged and present",
         "Missing",
         "Could not be read",
@@ -604,7 +604,7 @@ fn rejoins_section(report: &Report) -> ReportSection {
             &to_string_or_empty(r.fallback_reason.as_ref()),
         ])
     };
-    let head = ["Node", "At", "How", "Rows of the writer discarded", "Fallback reason"];
+    let head = ["Node", "At", "How", "Writer's rows discarded", "Fallback reason"];
     section("Rejoined nodes", &head, report.rejoins.iter().map(row))
 }
 
@@ -622,8 +622,8 @@ fn split_brain_section(report: &Report) -> ReportSection {
 
     let head = [
         "Primary",
-        "Rows of the writer only it has",
-        "Acknowledged ones lost if another wins",
+        "Writer's rows only on this node",
+        "Acknowledged writes lost if another wins",
     ];
     section("Two primaries", &head, report.sides.iter().map(row))
 }
@@ -657,7 +657,7 @@ fn chaos_rounds_section(chaos: &ChaosReport) -> ReportSection {
         .map(|why| ReportRow::new(Tone::Bad, ["failed", "", "", why, "", ""]));
     let head = ["Round", "At", "Rule", "Faults", "Recovered after", "Verdict"];
     section(
-        "Rounds of chaos",
+        "Chaos rounds",
         &head,
         chaos.rounds_with_failure().map(row).chain(failure),
     )

@@ -214,9 +214,9 @@ iptables -w 10 -I INPUT -i br-+ -p tcp --syn -j DROP
 "$0" do 'refuse s1 -> p'
 wait_for 'refuse'
 "$0" do 'heal'
-wait_for 'no connection of s1 has reached this host'
+wait_for 'no connection from s1 has reached this host'
 "$0" do 'kill s2' && "$0" do 'start s2'
-wait_for 'no connection of s2 has reached this host'
+wait_for 'no connection from s2 has reached this host'
 iptables -w 10 -D INPUT -i br-+ -p tcp --syn -j DROP
 wait_for 'connections of s1 reach this host again'
 wait_for 'connections of s2 reach this host again'
@@ -235,7 +235,7 @@ echo "ended with $?""#
     );
     for standby in ["s1", "s2"] {
         let text =
-            format!("no connection of {standby} has reached this host, though nothing is wrong with its link to p");
+            format!("no connection from {standby} has reached this host, though nothing is wrong with its link to p");
         assert_eq!(printed.matches(&text).count(), 1, "{printed}");
     }
 

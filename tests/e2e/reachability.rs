@@ -405,7 +405,7 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
     let (code, out, err) = firewalled(&env, &[&["play", "22", "--headless"][..], &IN_DOCKER].concat());
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(
-        out.contains("a sidecar container relays the links between the nodes, because no connection of s"),
+        out.contains("a sidecar container relays the links between the nodes, because no connection from s"),
         "the firewall was there: {out}"
     );
 }

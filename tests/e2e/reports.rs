@@ -432,7 +432,7 @@ fn verdict_states_the_outcome_of_guarantees() {
                       8 writes have an unknown outcome, 2 of them are there. \
                       The settings allowed this loss: no rule guaranteed the missing writes";
     let with_age = format!(
-        "{loss_first}, as far as known: the nodes were last read at 03:12, before 48225 more writes were acknowledged"
+        "{loss_first}, as far as is known: the nodes were last read at 03:12, before 48225 more writes were acknowledged"
     );
 
     for (model, class, words) in [

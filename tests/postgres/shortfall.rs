@@ -126,7 +126,7 @@ async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
     harness.command("stop s1").await;
     let why = format!("max_wal_senders {old} < {new} on p");
     let failed = harness.try_command("start s1").await.unwrap_err();
-    assert!(failed.contains("ended while it started"), "{failed}");
+    assert!(failed.contains("exited during startup"), "{failed}");
     let text = format!("where its value was {new}; `raise s1` fixes it)");
     assert!(failed.contains(&text), "{failed}");
     assert_eq!(harness.count(&kind), 2, "{}", harness.journal());

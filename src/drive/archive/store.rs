@@ -129,7 +129,7 @@ pub async fn refresh(lab: &Context) -> Result<(NodeName, StoreListing)> {
         return Err(Failure::Other(format!("the archive can't be listed: {why}")));
     }
     Err(Failure::Other(
-        "the archive is read through a server, and none answers; start one".to_owned(),
+        "the archive is read through a server, but none is responding; start one".to_owned(),
     ))
 }
 

@@ -41,7 +41,10 @@ pub async fn run_region_comparison(comparing: &mut ComparisonRun<'_>) -> Result<
     }
 
     comparing.add_note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
-    comparing.add_note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
+    comparing.add_note(
+        "Behind: how long the region takes to see a write from another region. At risk: writes newer \
+        than this have not reached any other region.",
+    );
 
     let mut done = measure_regions(comparing, &regions, &servers).await;
     for server in &others {

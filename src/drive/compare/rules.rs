@@ -81,10 +81,14 @@ pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_>) -> Resu
     let peers = find_subscribing_primaries(lab, &bench.primary).await;
 
     comparing.add_note(
-        "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
+        "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. \
+         Without a rule, a 0 is just luck: no commit waited.",
     );
     if let Some(first) = bench.standbys.first() {
-        comparing.add_note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
+        comparing.add_note(format!(
+            "Unseen: of 100 writes, how many {first} does not show right after the commit. 1 \
+            down: commits per second while {first} is gone, and the primary knows it."
+        ));
     }
 
     if let Some(peer) = peers.first() {

@@ -27,7 +27,10 @@ struct MethodMeasurement {
 }
 
 pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
-    comparing.add_note("Each method has its own connection. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
+    comparing.add_note(
+        "Each method has its own connection. Commits don't wait for a standby. Expected: round trips × \
+        80 ms, plus the time on the server's own machine.",
+    );
 
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
     let mut all = vec![measure_each_technique(comparing, near).await?];

@@ -64,7 +64,10 @@ pub async fn measure_wal_volume(comparing: &mut ComparisonRun<'_>) -> Result<()>
     };
     comparing.add_case_result("logical", "to a subscriber", metrics).await?;
 
-    comparing.add_note("1,000 rows are changed, each on a page of its own. The first change of a page after a checkpoint sends the whole page (full_page_writes).");
+    comparing.add_note(
+        "1,000 rows are changed, each on a page of its own. The first change to a page after a \
+        checkpoint sends the whole page (full_page_writes).",
+    );
     comparing.add_note("A standby receives all WAL. A subscriber receives only the changed rows.");
     Ok(())
 }

@@ -31,8 +31,8 @@ pub async fn wait_for_backlog(lab: &Context, primary: &NodeName) -> Result<()> {
         lab.show_node_activity(primary, "").await;
         if hangs? {
             return Err(Failure::Other(format!(
-                "the archive_command of {primary} hangs, and its shutdown would wait for that while nobody can write; \
-                 `why {primary}` shows the next step"
+                "{primary}'s archive_command is hanging, and nobody could write while the shutdown waited for it; `why \
+                 {primary}` shows the next step"
             )));
         }
     }

@@ -33,7 +33,7 @@ pub async fn fence_and_poll_positions(
         op.steps
             .record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
         let killed = lab.runtime.kill(old).await;
-        killed.map_err(|why| Failure::Other(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
+        killed.map_err(|why| Failure::Other(format!("{old} could not be fenced, so no node was promoted: {why}")))?;
     }
 
     // A position is final only when no more WAL can come, so after the fence.

@@ -63,7 +63,8 @@ pub async fn promote(
         if *rule != SyncRule::Off && !rule::wait_until_effective(&control, RULE_TIMEOUT).await? {
             let limit = RULE_TIMEOUT.as_secs();
             op.steps.record_note(format!(
-                "(its checkpointer has been busy for {limit} s: {node} may acknowledge first writes without waiting for a standby)"
+                "(its checkpointer has been busy for {limit} s: {node} may acknowledge its first writes without \
+                 waiting for a standby)"
             ));
         }
     }
@@ -129,7 +130,7 @@ async fn wait_for_promotion(op: &Operation, node: &NodeName, control: &Control) 
         if started.elapsed() >= PROMOTE_TIMEOUT {
             let limit = PROMOTE_TIMEOUT.as_secs();
             return Err(Failure::Other(format!(
-                "{node} is not promoted after {limit} s; see its log"
+                "{node} still hasn't been promoted after {limit} s; see its log"
             )));
         }
 
@@ -137,7 +138,7 @@ async fn wait_for_promotion(op: &Operation, node: &NodeName, control: &Control) 
             if wake_interval == WAKE_INTERVAL {
                 op.steps.record_sql(node, sql::RELOAD);
                 op.steps.record_note(
-                    "(the reload wakes the startup process, which may wait for wal_retrieve_retry_interval)",
+                    "(the reload wakes the startup process, which may be waiting for wal_retrieve_retry_interval)",
                 );
             }
             control.execute(sql::RELOAD).await?;

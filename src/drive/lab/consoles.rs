@@ -94,7 +94,7 @@ fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> 
         .lost
         .unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
     Err(Failure::Other(format!(
-        "{why}. The statement may still run or have committed: check before you run it again"
+        "{why}. The statement may still be running, or may have committed: check before you run it again"
     )))
 }
 
@@ -156,7 +156,7 @@ async fn run_sql_in_session(
         answer = work => answer?,
         () = end.cancelled() => {
             return Ok(SqlResult {
-                notices: vec![format!("session {session} was closed while this ran: it may still be executed")],
+                notices: vec![format!("session {session} was closed while this was running: it may still be executed")],
                 session_state: SessionState::Closed,
                 ..SqlResult::default()
             });
@@ -189,7 +189,7 @@ async fn open_session(
             .open_console(rights, SESSION_STATEMENT_TIMEOUT),
     )
     .await;
-    let console = opened.map_err(|_| Failure::Other(format!("{node} accepts no connections")))??;
+    let console = opened.map_err(|_| Failure::Other(format!("{node} isn't accepting connections")))??;
 
     let (sender, mut requests) = mpsc::channel(1);
     let mut consoles = lock_ignoring_poison(&lab.consoles);

@@ -52,7 +52,7 @@ fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
     if delay.is_empty() && rate.is_empty() {
         return format!("on {from}: tc qdisc del dev eth0 root");
     }
-    format!("on {from}: tc qdisc replace dev eth0 root netem{delay}{rate}, which slows all that {from} sends")
+    format!("on {from}: tc qdisc replace dev eth0 root netem{delay}{rate}, which slows everything that {from} sends")
 }
 
 #[cfg(test)]
@@ -93,7 +93,8 @@ mod tests {
             (
                 &link(&[slow]),
                 &link(&[slow, LinkFaultKind::Throttle(40_000)]),
-                "on p: tc qdisc replace dev eth0 root netem delay 80000us 0us rate 40000bps, which slows all that p sends",
+                "on p: tc qdisc replace dev eth0 root netem delay 80000us 0us rate 40000bps, which slows everything \
+                 that p sends",
             ),
             (&link(&[slow]), &healthy, "on p: tc qdisc del dev eth0 root"),
         ] {

@@ -82,7 +82,7 @@ enum RemainingData {
 impl RemainingData {
     fn describe(self, node: &NodeName) -> String {
         match self {
-            Self::Intact => format!("{node} keeps the data that it had"),
+            Self::Intact => format!("{node}'s data is unchanged"),
             Self::Changed => {
                 format!("pg_rewind already ran on {node}, so its data has changed")
             }
@@ -179,8 +179,8 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
             // If the user starts the node, it is a normal standby.
             run.write_standby_config_files().await?;
             return Err(Failure::Other(format!(
-                "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries again, \
-                 `rejoin {node} rebuild` discards its rows uncounted"
+                "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries \
+                 again, `rejoin {node} rebuild` discards its rows without counting them"
             )));
         }
     };
@@ -315,7 +315,7 @@ async fn read_stored_state(lab: &Context, node: &NodeName) -> Result<StoredState
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
-            format!("{program} was interrupted and may have changed part of it, so its rows aren't read any more")
+            format!("{program} was interrupted and may have changed part of it, so its rows will no longer be read")
         }
         (Some(text), None) => {
             return Ok(StoredState {
@@ -457,7 +457,9 @@ impl<'a> RejoinRun<'a> {
                 diverged_rows.retain(|client, _| clients.contains(client));
                 Ok(Ok(diverged_rows))
             }
-            _ => Ok(Err("it is another cluster: its system identifier differs".to_owned())),
+            _ => Ok(Err(
+                "it is a different cluster: its system identifier differs".to_owned()
+            )),
         }
     }
 
@@ -509,7 +511,7 @@ impl<'a> RejoinRun<'a> {
                     Ok(()) => return Ok((rejoined_by, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
                         let rows = ledger::count(&found.diverged_rows);
-                        return Err(self.stays_down_error(&format!("{rows} rows were only there; {why}")));
+                        return Err(self.stays_down_error(&format!("{rows} rows existed only there; {why}")));
                     }
                     Err(why) if diverged => (Some(why.to_string()), RemainingData::Changed),
                     Err(why) => (Some(why.to_string()), RemainingData::Intact),
@@ -673,13 +675,13 @@ impl<'a> RejoinRun<'a> {
         if sample.timeline != wanted {
             let wanted = histories.describe_timeline(wanted);
             return Err(Failure::Other(format!(
-                "{node} stays on {current} and doesn't follow {source} to {wanted}"
+                "{node} is still on {current} and isn't following {source} to {wanted}"
             )));
         }
 
         if !streams(&sample) {
             return Err(Failure::Other(format!(
-                "{node} is on {current} and doesn't stream from {source}"
+                "{node} is on {current} and isn't streaming from {source}"
             )));
         }
         Ok(())

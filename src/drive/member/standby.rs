@@ -112,7 +112,8 @@ pub async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &Node
 
     op.steps.record_sql(&old, sql::drop_slot(standby.as_str()));
     if let Err(why) = drop_slot(&control, standby.as_str()).await {
-        op.steps.record_note(format!("{old} keeps the slot {standby}: {why}"));
+        op.steps
+            .record_note(format!("{old} still has the slot {standby}: {why}"));
     }
 }
 
@@ -158,11 +159,11 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
             });
         }
         if has_ended(lab, standby).await {
-            return Err(Failure::Other(format!("{standby} has ended")));
+            return Err(Failure::Other(format!("{standby} has exited")));
         }
         if is_primary(lab, standby).await {
             return Err(Failure::Other(format!(
-                "{standby} has ended recovery, and is a primary"
+                "{standby} has left recovery and is now a primary"
             )));
         }
 
@@ -232,7 +233,7 @@ async fn hold_before_streaming(lab: &Context, standby: &NodeName, limit: Duratio
 
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
     Failure::Other(format!(
-        "{standby} does not stream from {upstream} after {} s; its log says why",
+        "{standby} still isn't streaming from {upstream} after {} s; its log says why",
         limit.as_secs_f32()
     ))
 }
@@ -252,7 +253,7 @@ pub async fn detect_blocked_startup(lab: &Context, name: &NodeName, upstream: &N
         };
 
         let writer = sanitized_statement(&writer);
-        let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
+        let why = format!("{name} won't accept connections until a transaction on {upstream} has ended: {writer}");
         if started.elapsed() >= BLOCKED_TIMEOUT {
             return Failure::Other(why);
         }

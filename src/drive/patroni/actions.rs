@@ -48,7 +48,7 @@ pub async fn execute(op: &Operation, action: &PatroniAction) -> ActionResult {
         PatroniAction::SetParameter { via, name, value } => set_parameter(op, &patroni, via, name, value).await?,
         PatroniAction::Watchdog(on) => switch_watchdog(op, &patroni, *on).await?,
         PatroniAction::RevokeLease => {
-            op.steps.record_note("etcd: the lease of the leader key is revoked");
+            op.steps.record_note("etcd: the leader key's lease is revoked");
             patroni.etcd.revoke_leader_lease().await?;
         }
     }
@@ -101,7 +101,7 @@ async fn start_service(lab: &Context, patroni: &Patroni, service: &Service) -> R
             }
         }
     };
-    takeover::wait_for(lab, service, "doesn't answer", is_at_work).await
+    takeover::wait_for(lab, service, "isn't responding", is_at_work).await
 }
 
 /// Tells the model what a node's API answers now, so that the next command knows it. False if it doesn't answer.
@@ -191,7 +191,7 @@ async fn switch_over(op: &Operation, patroni: &Patroni, leader: &NodeName, candi
     let body = json!({"leader": leader, "candidate": candidate});
     let answer = request(op, patroni, leader, (Method::POST, "/switchover"), &body).await?;
     if !answer.starts_with("Successfully") {
-        return Err(Failure::Other(format!("Patroni answers: \"{answer}\"")));
+        return Err(Failure::Other(format!("Patroni replied: \"{answer}\"")));
     }
 
     let api = &patroni.member(candidate)?.api;
@@ -199,7 +199,7 @@ async fn switch_over(op: &Operation, patroni: &Patroni, leader: &NodeName, candi
         let status = api.status().await;
         status.is_some_and(|status| status.passes_primary_check && status.role == "primary")
     };
-    wait_until(&format!("{candidate} is no primary"), is_primary).await?;
+    wait_until(&format!("{candidate} is not a primary"), is_primary).await?;
     op.lab.sample_all_nodes().await;
     Ok(())
 }
@@ -248,7 +248,7 @@ async fn synchronize(op: &Operation, patroni: &Patroni, leader: &NodeName, wante
             sample.senders.is_empty() || (is_same_kind && rule.required_confirmations() == count)
         })
     };
-    wait_until(&format!("{leader} has another rule"), has_rule).await?;
+    wait_until(&format!("{leader} has a different rule"), has_rule).await?;
     op.lab.sample_all_nodes().await;
     Ok(())
 }
@@ -279,7 +279,7 @@ async fn set_parameter(op: &Operation, patroni: &Patroni, via: &NodeName, name: 
         true
     };
     let loaded = wait_until(
-        &format!("{name} isn't in force, so the lab has taken it back"),
+        &format!("{name} isn't in force, so the lab has reverted the change"),
         have_loaded,
     )
     .await;
@@ -305,7 +305,7 @@ async fn switch_watchdog(op: &Operation, patroni: &Patroni, on: bool) -> Result<
             .await?;
         let Some(file) = config::with_watchdog(&text.unwrap_or_default(), on) else {
             return Err(Failure::Other(format!(
-                "the watchdog's lines in the {CONFIG_FILE} of {node} were edited; `reset` restores them"
+                "the watchdog lines in {node}'s {CONFIG_FILE} were edited; `reset` restores them"
             )));
         };
         lab.runtime.write_files(node, &[file]).await?;
@@ -329,5 +329,5 @@ async fn switch_watchdog(op: &Operation, patroni: &Patroni, on: bool) -> Result<
         }
         true
     };
-    wait_until("the leader's watchdog is as it was", is_switched).await
+    wait_until("the leader's watchdog hasn't changed", is_switched).await
 }

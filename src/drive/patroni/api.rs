@@ -79,7 +79,7 @@ impl Api {
         };
         match request.send(self.address, CHANGE_TIMEOUT).await {
             Ok(response) if response.status.is_success() => Ok(response),
-            Ok(response) => Err(Failure::Other(format!("Patroni answers: \"{}\"", response.text()))),
+            Ok(response) => Err(Failure::Other(format!("Patroni replied: \"{}\"", response.text()))),
             Err(why) => Err(Failure::Other(format!("Patroni's API can't be reached: {why}"))),
         }
     }

@@ -156,7 +156,7 @@ impl Etcd {
     async fn lease_of(&self, leader_key: Option<&Entry>) -> Result<Option<Lease>> {
         let Some(key) = leader_key else { return Ok(None) };
         let Ok(holder) = key.value.parse::<NodeName>() else {
-            return Err(Failure::Other("the leader key names no node".to_owned()));
+            return Err(Failure::Other("the leader key doesn't name a node".to_owned()));
         };
 
         let lease: TimeToLive = self.call("/v3/lease/timetolive", &json!({"ID": key.lease})).await?;
@@ -168,7 +168,7 @@ impl Etcd {
         let entries = self.read_cluster().await?;
         let key = entries
             .get("leader")
-            .ok_or_else(|| Failure::Other("the lease has just ended".to_owned()))?;
+            .ok_or_else(|| Failure::Other("the lease has just expired".to_owned()))?;
         self.call::<IgnoredAny>("/v3/lease/revoke", &json!({"ID": key.lease}))
             .await
             .map(drop)
@@ -215,7 +215,7 @@ impl Etcd {
                 return Ok(response);
             }
         }
-        Err(Failure::Other("no member of etcd answers".to_owned()))
+        Err(Failure::Other("no etcd member is responding".to_owned()))
     }
 }
 
@@ -228,6 +228,6 @@ fn json_of<T: DeserializeOwned>(response: &Response) -> Result<T> {
     if response.status == StatusCode::OK {
         response.json()
     } else {
-        Err(Failure::Other(format!("etcd answers: {}", response.text())))
+        Err(Failure::Other(format!("etcd replied: {}", response.text())))
     }
 }

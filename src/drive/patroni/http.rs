@@ -43,7 +43,7 @@ pub struct Response {
 impl Response {
     /// The body as JSON. Fails if a field that `T` requires is missing.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::from_slice(&self.body).map_err(|_| Failure::Other(format!("unexpected answer: {}", self.text())))
+        serde_json::from_slice(&self.body).map_err(|_| Failure::Other(format!("unexpected response: {}", self.text())))
     }
 
     /// The body, made safe for a terminal.

@@ -102,7 +102,7 @@ async fn start_etcd(lab: &Context, patroni: &Patroni, members: u8) -> Result<()>
     for number in 1..=members {
         patroni.start(lab, &Service::Etcd(number)).await?;
     }
-    wait_for(lab, &Service::Etcd(1), "doesn't answer", || patroni.etcd.is_ready()).await?;
+    wait_for(lab, &Service::Etcd(1), "isn't responding", || patroni.etcd.is_ready()).await?;
     patroni.etcd.require_password().await
 }
 
@@ -162,7 +162,7 @@ async fn start_member(lab: &Context, patroni: &Patroni, node: &NodeName, leader:
         let receiver = lab.read_sample(node).await.and_then(|sample| sample.receiver);
         receiver.is_some_and(|row| row.status == Stream::Streaming && Some(row.sender) == leader_address)
     };
-    wait_for(lab, &service, "hasn't taken its server over", has_joined).await?;
+    wait_for(lab, &service, "hasn't taken over its server", has_joined).await?;
     lab.show_node_activity(node, "").await;
     Ok(())
 }
@@ -181,7 +181,7 @@ pub(super) async fn wait_for<F: Future<Output = bool>>(
         let has_ended = !services.is_up(service);
         if has_ended || !polling.retry().await {
             let quote = lab.without_secrets(&fatal_error_in(&services.log_of_last_run(service)).join(" "));
-            let what = if has_ended { "has ended" } else { failure };
+            let what = if has_ended { "has exited" } else { failure };
             return Err(Failure::Other(format!("{service} {what}. Its log says: {quote}")));
         }
     }

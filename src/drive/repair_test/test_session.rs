@@ -51,7 +51,7 @@ impl TestSession {
         let login = overload::timeout(PATIENCE, control.open_console_as(role, database)).await;
         Ok(Self {
             node: node.clone(),
-            console: login.map_err(|_| Failure::Other(format!("{node} doesn't answer")))??,
+            console: login.map_err(|_| Failure::Other(format!("{node} isn't responding")))??,
         })
     }
 
@@ -108,7 +108,7 @@ impl TestSession {
         match self.console.run(statements, limits).await?.results() {
             Ok(mut results) => Ok(Ok(results.pop().into_iter().flatten().flatten().flatten().collect())),
             Err(Some(error)) => Ok(Err(error)),
-            Err(None) => Err(Failure::Other(format!("{node} doesn't answer"))),
+            Err(None) => Err(Failure::Other(format!("{node} isn't responding"))),
         }
     }
 

@@ -77,7 +77,8 @@ impl Hold {
         for (Session { node, .. }, result) in self.guards.iter().zip(results) {
             if result.is_err() {
                 leftovers.push(format!(
-                    "The triggers replab_hold may remain on {node}. They stop nobody; `sql {node} {drop}` removes them"
+                    "The replab_hold triggers may remain on {node}. They don't block anything; `sql {node} {drop}` \
+                     removes them"
                 ));
             }
         }

@@ -26,7 +26,7 @@ pub async fn wait_until_writes_arrive(lab: &Context, from: &NodeName, to: &NodeN
     let has_arrived = poll_until_true(remaining, POLL_INTERVAL, || target.has_catch_up_token(from, &token)).await?;
     if !has_arrived {
         return Err(Failure::Other(format!(
-            "writes of {from} did not arrive at {to} within {} s",
+            "writes from {from} did not arrive at {to} within {} s",
             limit.as_secs()
         )));
     }

@@ -228,7 +228,7 @@ impl Repair<'_> {
             .map(|(session, text)| self.run_and_show(session, text));
         session::all_or_first_error(restoring).await.map_err(|why| {
             Failure::Other(format!(
-                "rows of {} were taken out, and could not be put back: {why}. The steps show them",
+                "rows of {} were removed and could not be put back: {why}. The steps show them",
                 items.name
             ))
         })?;

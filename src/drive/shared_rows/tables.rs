@@ -104,7 +104,7 @@ impl<'a> Catalogs<'a> {
             let [a, b] = self.nodes;
             let (has, lacks) = if columns_a.contains(column) { (a, b) } else { (b, a) };
             return Err(Failure::Other(format!(
-                "{name} has the column {column} on {has}, not on {lacks}"
+                "{name} has the column {column} on {has}, but not on {lacks}"
             )));
         }
 

@@ -289,7 +289,7 @@ async fn run_change(session: &mut Session, text: &str, held_tables: &BTreeSet<St
             let failure = session.describe_error(&error);
             // This SQLSTATE has other causes, too; the message only chooses a hint here.
             if error.code == ddl::FEATURE_NOT_SUPPORTED && error.message.contains("transaction commands") {
-                let hint = "Leave BEGIN and COMMIT out: on each server it is one transaction";
+                let hint = "Leave out BEGIN and COMMIT: the change already runs as one transaction on each server";
                 return Err(Failure::Other(format!("{failure}. {hint}")));
             }
             return Err(failure);
@@ -341,14 +341,16 @@ async fn publish_and_check(
 
 async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
     let why = if table.restricts_owner {
-        "row security is forced on its owner, so PostgreSQL would apply no changes to it. Give it an owner with BYPASSRLS".to_owned()
+        "row security is forced on its owner, so PostgreSQL wouldn't apply any changes to it. Give it an owner with \
+         BYPASSRLS"
+            .to_owned()
     } else if let Some(column) = table
         .columns
         .iter()
         .find(|column| column.is_required && !column.is_sent)
     {
         format!(
-            "the publication's column list lacks {}, which needs a value. Give that column a default",
+            "the publication's column list doesn't include {}, which needs a value. Give that column a default",
             column.name
         )
     } else {

@@ -281,7 +281,7 @@ async fn rewind_replication_origin(op: &Operation, subscriber: &NodeName, name: 
     let has_ended = || async { control.has_row(&sql::terminate_worker(name)).await.map(|runs| !runs) };
     if !poll_until_true(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
         return Err(Failure::Other(format!(
-            "the worker of {name} on {subscriber} does not end"
+            "the worker for {name} on {subscriber} won't stop"
         )));
     }
 

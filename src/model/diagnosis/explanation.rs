@@ -148,7 +148,7 @@ impl Model<'_> {
         let discarded = match verification.and_then(|last| last.held.get(&node.name)) {
             Some(held) => {
                 let writes = count_with_noun(ledger::count(held), "acknowledged write");
-                format!("{writes} that the primary lacks")
+                format!("{writes} that the primary doesn't have")
             }
             None => format!("any rows that only {} has", node.name),
         };
@@ -175,16 +175,23 @@ impl Model<'_> {
                 .quoting(connection_error)
                 .fixed_by(self, Command::HEAL),
             Cause::PeerUnavailable => {
-                let text = format!("{peer} doesn't answer. `why {peer}` says why.");
+                let text = format!("{peer} isn't responding. `why {peer}` says why.");
                 explained("upstream-unavailable", text).quoting(connection_error)
             }
             Cause::ShutDown(request) => Diagnosis {
                 evidence: vec![format!("LOG: received {} shutdown request", request.mode)],
                 ..self.explain_stop(node, "shut-down", "It was asked to shut down.")
             },
-            Cause::Killed => self.explain_stop(node, "killed", "SIGKILL has ended it, so it could log nothing."),
-            Cause::Frozen => explained("frozen", "Its processes are stopped, and its connections stay open.")
-                .fixed_by(self, PowerAction::Thaw.command_for(name.clone())),
+            Cause::Killed => self.explain_stop(
+                node,
+                "killed",
+                "It was killed with SIGKILL, so it couldn't log anything.",
+            ),
+            Cause::Frozen => explained(
+                "frozen",
+                "Its processes are stopped, but its connections are still open.",
+            )
+            .fixed_by(self, PowerAction::Thaw.command_for(name.clone())),
             Cause::Shutdown(cause) => self.explain_shutdown(node, *cause),
             Cause::OwnHistory => match connection_error.or(node.errors.last(Activity::Replay)) {
                 Some(error) if error.known().is_some_and(KnownError::needs_rebuild) => {
@@ -211,7 +218,10 @@ impl Model<'_> {
         match &self.primary {
             _ if node.is_running() => explained(cause, how),
             Some(primary) if primary != name && node.is_primary() && self.patroni.is_none() => {
-                let text = format!("{how} {primary} is the primary now, so a plain start would make two.");
+                let text = format!(
+                    "{how} {primary} is the primary now, so simply starting this node would give you \
+                    two primaries."
+                );
                 let mut diagnosis = explained(cause, text).fixed_by(self, rejoin(name));
                 if !diagnosis.fix.is_empty() {
                     diagnosis.fix.insert(0, ShellLine::new(name, COPY_DATA));
@@ -229,7 +239,7 @@ impl Model<'_> {
         match (finding.subject, finding.symptom) {
             (Subject::Subscription(_), _) => subscriptions::explain_unknown_cause(finding.symptom),
             (_, Symptom::Empty) => explained("empty", "It has no data yet, or was never started."),
-            (_, Symptom::Starting) => explained("starting", "It accepts no connections yet."),
+            (_, Symptom::Starting) => explained("starting", "It isn't accepting connections yet."),
             (_, Symptom::Stopping) => explained(
                 UNKNOWN,
                 "A shutdown waits for its last checkpoint, for each connected standby and subscriber, and for the archiver. The \
@@ -238,13 +248,13 @@ impl Model<'_> {
             (_, Symptom::Down) => self.explain_stop(node, UNKNOWN, "The log of its last run doesn't say why."),
             (_, Symptom::NotReplaying) => explained(
                 UNKNOWN,
-                "It has received WAL, and its replay position doesn't move. Neither its log nor the wait event of its startup \
-                 process says why.",
+                "It has received WAL, but its replay position isn't advancing. Neither its log nor its startup \
+                 process's wait event says why.",
             ),
             (_, Symptom::NotArchiving) => archive::explain_unknown_cause(node),
             (_, Symptom::CommitsWait) => explained(
                 UNKNOWN,
-                "The lab's clients get no answer to their writes, and wait neither for a standby nor for a lock.",
+                "Writes from the lab's clients are hanging, but they aren't waiting for a standby or a lock.",
             ),
             (_, Symptom::Behind) => self.explain_lag(node),
             _ => explained(UNKNOWN, "The log of its current run doesn't say why."),

@@ -201,12 +201,14 @@ impl<'a> Finding<'a> {
     /// What is wrong, in a few words and without the cause.
     pub fn summary(&self) -> String {
         self.fill(match (self.symptom, self.subject) {
-            (Symptom::NotConnected, _) if self.cause == Cause::Circle => "{node} gets no WAL from a primary",
-            (Symptom::NotConnected, Subject::Subscription(_)) => "{subject} on {node} receives nothing",
-            (Symptom::NotConnected, Subject::MissingSubscription(_)) => "{node} receives nothing from {peer}",
+            (Symptom::NotConnected, _) if self.cause == Cause::Circle => "{node} isn't getting WAL from a primary",
+            (Symptom::NotConnected, Subject::Subscription(_)) => "{subject} on {node} is receiving nothing",
+            (Symptom::NotConnected, Subject::MissingSubscription(_)) => "{node} is receiving nothing from {peer}",
             (Symptom::CannotApply, _) if self.peer.is_none() => "{node} can't apply a change",
             (Symptom::Behind, Subject::Subscription(_)) => "{subject} on {node} is behind",
-            (Symptom::Unchecked, Subject::Subscription(_)) => "it is unknown whether {subject} on {node} gets all rows",
+            (Symptom::Unchecked, Subject::Subscription(_)) => {
+                "the lab can't tell if {subject} on {node} is getting all rows"
+            }
             (symptom, _) => symptom.spec().summary,
         })
     }
@@ -215,7 +217,7 @@ impl<'a> Finding<'a> {
     pub(crate) fn describe_end(&self) -> Option<String> {
         let text = match (self.subject, self.symptom) {
             (Subject::Subscription(_), Symptom::NotConnected | Symptom::CannotApply | Symptom::NotApplying) => {
-                "{subject} on {node} receives changes again"
+                "{subject} on {node} is receiving changes again"
             }
             (Subject::Subscription(_), _) => return None,
             (_, symptom) => symptom.spec().end?,

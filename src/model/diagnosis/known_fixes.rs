@@ -56,7 +56,7 @@ impl Model<'_> {
             Some(known) => self.explain_known(finding, known, Values::new()),
             None => explained(
                 OTHER_ERROR,
-                "Its server runs, and the lab has no explanation for this error.",
+                "Its server is running, and the lab has no explanation for this error.",
             ),
         };
         Diagnosis {

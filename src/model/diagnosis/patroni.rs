@@ -18,10 +18,13 @@ const SHOW_LOG: &str = "tail -n 20 ~/patroni.log";
 
 /// A part of each error with which Patroni exits because of its file, and what is wrong with that.
 const CONFIG_ERRORS: [(&str, &str); 4] = [
-    ("yaml.", "is no valid YAML, most often by a wrong indent or a tab"),
-    ("Can not find suitable configuration", "has no section etcd3"),
-    ("there is already a node named", "has the name of another member"),
-    ("Etcd3 authentication failed", "has a wrong user or password for etcd"),
+    (
+        "yaml.",
+        "is not valid YAML, most likely because of bad indentation or a tab",
+    ),
+    ("Can not find suitable configuration", "has no etcd3 section"),
+    ("there is already a node named", "uses the same name as another member"),
+    ("Etcd3 authentication failed", "has the wrong user or password for etcd"),
 ];
 
 impl<'a> Model<'a> {
@@ -87,8 +90,9 @@ impl<'a> Model<'a> {
         } else if let Some(scope) = member.and_then(Member::other_scope) {
             explain_other_scope(name, scope)
         } else if finding.symptom == Symptom::NoApi {
-            let text = "Its process exists, and its REST API is silent: Patroni may hang, or listen at another address. \
-                        A load balancer sends it no clients, and a switchover to it is refused.";
+            let text = "Its process exists, but its REST API isn't responding: Patroni may be hung, or listening on a \
+                        different address. A load balancer won't send it any clients, and a switchover to it will be \
+                        refused.";
             inspecting(
                 name,
                 "tail -n 5 ~/patroni.log; grep -A 2 ^restapi: ~/patroni.yml | grep -v password",
@@ -100,7 +104,7 @@ impl<'a> Model<'a> {
             self.explain_etcd(patroni, name)
         } else {
             let text = format!(
-                "Nothing renews a leader key of {name}, demotes it or repoints it. PostgreSQL continues as it is."
+                "Nothing will renew a leader key for {name}, demote it or repoint it. PostgreSQL is left as it is."
             );
             let service = Service::Patroni(name.clone());
             Diagnosis {
@@ -113,7 +117,10 @@ impl<'a> Model<'a> {
     fn explain_etcd(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
         let (cause, why) = if !patroni.has_quorum() {
             let running = patroni.running_etcd_members();
-            let text = format!("etcd has no quorum: {running} of {} members run.", patroni.etcd.len());
+            let text = format!(
+                "etcd has no quorum, with {running} of {} members running.",
+                patroni.etcd.len()
+            );
             ("etcd-no-quorum", text)
         } else if self
             .shared
@@ -128,7 +135,7 @@ impl<'a> Model<'a> {
         };
 
         let consequence = if patroni.keys.config.has_failsafe_mode {
-            "With failsafe_mode a leader stays the primary as long as all other members answer it."
+            "With failsafe_mode a leader stays the primary as long as all other members respond to it."
         } else {
             "A leader that can't renew its key demotes itself, because another node may take it."
         };
@@ -139,20 +146,20 @@ impl<'a> Model<'a> {
     fn explain_vacancy(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
         let keys = &patroni.keys;
         if keys.config.is_paused {
-            let text = "The cluster is paused, so Patroni promotes no standby. Once it is resumed, one may be promoted at once: \
-                        first check that no other node has more WAL.";
+            let text = "The cluster is paused, so Patroni won't promote a standby. Once it is resumed, one may be \
+                        promoted at once: first check that no other node has more WAL.";
             return explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume);
         }
 
         let has_logged = |part| patroni.member(name).is_some_and(|member| member.has_logged(part));
         if has_logged("Watchdog device is not usable") {
             let text =
-                format!("{name} requires a watchdog and can't use it. Correct its patroni.yml, and restart Patroni.");
+                format!("{name} requires a watchdog but can't use it. Correct its patroni.yml, and restart Patroni.");
             return explained("patroni-watchdog", text);
         }
 
         let (cause, why) = if has_logged("not allowed to promote") {
-            ("patroni-nofailover", "has the tag nofailover in its patroni.yml")
+            ("patroni-nofailover", "has the nofailover tag in its patroni.yml")
         } else if has_logged("exceeds maximum replication lag") {
             (
                 "patroni-lag",
@@ -161,7 +168,7 @@ impl<'a> Model<'a> {
         } else if keys.config.is_synchronous() && !keys.sync_standbys.contains(name) {
             (
                 "patroni-not-synchronous",
-                "was no synchronous standby, so it may lack acknowledged writes",
+                "was not a synchronous standby, so it may be missing acknowledged writes",
             )
         } else if keys.config.synchronous_mode == SynchronousMode::Quorum && stopped_standby(patroni).is_some() {
             (
@@ -169,7 +176,7 @@ impl<'a> Model<'a> {
                 "can't reach enough synchronous standbys to be sure that it has every acknowledged write",
             )
         } else {
-            return explained("unknown", format!("{name} doesn't take the leader key."));
+            return explained("unknown", format!("{name} isn't taking the leader key."));
         };
 
         let mut text = format!("{name} {why}.");
@@ -206,12 +213,13 @@ impl<'a> Model<'a> {
         let step = if may_be_promoted(best) {
             format!("If you accept that, type `patronictl failover --candidate {name} --force`.")
         } else if status_of(best).is_some() {
-            "Remove its tag nofailover, and reload its Patroni.".to_owned()
+            "Remove its nofailover tag, and reload its Patroni.".to_owned()
         } else {
-            "Its Patroni doesn't answer: repair that first.".to_owned()
+            "Its Patroni isn't responding: fix that first.".to_owned()
         };
         Some(format!(
-            " Of the running standbys, {name} has the most WAL. A failover loses the writes that it lacks. {step}"
+            " Of the running standbys, {name} has the most WAL. A failover will lose any writes that it doesn't have. \
+             {step}"
         ))
     }
 }
@@ -237,17 +245,18 @@ fn explain_missing_data(member: &Member) -> Diagnosis {
     if let Some(error) = member.copy_error()
         && !member.waits_for_bootstrap()
     {
-        let text = "Patroni copies the leader with pg_basebackup, and that fails again and again. It logs in with \
-                    postgresql.authentication.replication from its patroni.yml.";
+        let text = "Patroni is trying to copy the leader with pg_basebackup, but the copy keeps failing. It logs in \
+                    with postgresql.authentication.replication from its patroni.yml.";
         return Diagnosis {
             evidence: vec![error.to_owned()],
             ..inspecting(name, SHOW_LOG, explained("patroni-copy-fails", text))
         };
     }
 
-    let text = "Its data directory is empty, and there is no leader to copy. etcd still has the key `initialize`, so Patroni \
-                doesn't run initdb. Start a member that has the data, or restore a backup. Only if all data is gone for good, \
-                stop each Patroni and run `patronictl remove`: the next start then creates a new, empty cluster.";
+    let text = "Its data directory is empty, and there is no leader to copy. etcd still has the `initialize` key, so \
+                Patroni won't run initdb. Start a member that has the data, or restore a backup. If, and only if, all \
+                the data is gone for good, stop each Patroni and run `patronictl remove`: the next start then creates \
+                a new, empty cluster.";
     let show = format!("ls $PGDATA; etcdctl get /service/{SCOPE}/initialize");
     inspecting(name, &show, explained("patroni-no-data", text))
 }
@@ -301,7 +310,7 @@ fn inspecting(name: &NodeName, script: &str, diagnosis: Diagnosis) -> Diagnosis 
 
 fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
     let text = format!(
-        "Its scope is {scope}, and not {SCOPE}. So it has a leader key of its own, and doesn't see the others. Correct \
+        "Its scope is {scope}, not {SCOPE}. So it has a leader key of its own, and doesn't see the others. Correct \
          ~/patroni.yml, then `stop {name}` and `start {name}`."
     );
     inspecting(
@@ -312,8 +321,9 @@ fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
 }
 
 fn explain_other_cluster(name: &NodeName) -> Diagnosis {
-    let text = "Its data directory comes from another initdb, so Patroni has exited. With an empty one, Patroni copies the \
-                leader when it starts. So move the directory away first, and then start Patroni: both steps are needed.";
+    let text = "Its data directory comes from a different run of initdb, so Patroni has exited. With an empty one, \
+                Patroni copies the leader when it starts. So move the directory away first, and then start Patroni: \
+                both steps are needed.";
     Diagnosis {
         fix: vec![ShellLine::new(name, "mv $PGDATA $(mktemp -d ~/old.XXXXXX)")],
         ..explained("patroni-other-cluster", text)

@@ -31,10 +31,11 @@ impl Model<'_> {
         if let Some(lease) = patroni.expiring_lease()
             && lease.holder == *name
         {
-            diagnosis.explanation += " It still holds the leader key: no standby is promoted before that lease ends.";
+            diagnosis.explanation +=
+                " It still holds the leader key: no standby will be promoted until that lease expires.";
         }
         if finding.symptom == Symptom::CommitsWait && self.has_foreign_rule(finding.node) {
-            diagnosis.explanation += " That rule isn't Patroni's choice. The fix removes it from postgresql.auto.conf; \
+            diagnosis.explanation += " Patroni didn't choose that rule. The fix removes it from postgresql.auto.conf; \
                                       if it stays, look for it in `patronictl show-config`.";
             let reset = r#"psql -c "ALTER SYSTEM RESET synchronous_standby_names" -c "SELECT pg_reload_conf()""#;
             diagnosis.fix = vec![ShellLine::new(name, reset)];
@@ -48,7 +49,7 @@ impl Model<'_> {
             return;
         }
         if patroni.keys.config.is_paused {
-            diagnosis.explanation += " The cluster is paused, so Patroni doesn't repair that.";
+            diagnosis.explanation += " The cluster is paused, so Patroni won't repair that.";
             *diagnosis = std::mem::take(diagnosis).fixed_by(self, PatroniCommand::Resume);
             if diagnosis.remedy == Remedy::Rebuild {
                 diagnosis
@@ -56,7 +57,7 @@ impl Model<'_> {
                     .insert(0, ShellLine::new(name, save_command(finding.node)));
             }
         } else if finding.symptom == Symptom::Down && finding.cause != Cause::Patroni {
-            diagnosis.explanation += " Patroni runs there, and tries to start it again.";
+            diagnosis.explanation += " Patroni is running there and is trying to start it again.";
         }
     }
 
@@ -73,7 +74,7 @@ fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diag
     let name = &finding.node.name;
     if ["password-changed", "wrong-password", "no-password"].contains(&diagnosis.cause.as_str()) {
         diagnosis.explanation = format!(
-            "The leader doesn't accept the replication password of {name}. Patroni overwrites the password file with \
+            "The leader doesn't accept {name}'s replication password. Patroni overwrites the password file with \
              postgresql.authentication.replication from ~/patroni.yml, so correct it there, and reload Patroni."
         );
         diagnosis.fix.clear();
@@ -93,8 +94,8 @@ fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diag
         Remedy::Rebuild => replace_rebuild(finding, config, diagnosis),
         Remedy::Repoint => diagnosis.fix.clear(),
         Remedy::ChangeSetting => {
-            diagnosis.explanation += " Change a setting where it is set. `patronictl edit-config -p NAME=` removes one \
-                                      from Patroni's configuration.";
+            diagnosis.explanation += " Change the setting where it is defined. `patronictl edit-config -p NAME=` \
+                                      removes one from Patroni's configuration.";
             diagnosis.fix.clear();
             let places = [SHOW_CONFIG, "sed /conninfo/d $PGDATA/postgresql.auto.conf"];
             diagnosis.inspect = places.map(|script| ShellLine::new(name, script)).into();
@@ -119,8 +120,10 @@ fn replace_rebuild(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Di
     let name = &finding.node.name;
     if matches!(finding.symptom, Symptom::Diverged | Symptom::SecondPrimary) {
         diagnosis.explanation += match config.uses_pg_rewind {
-            Some(false) => " Patroni doesn't rewind it, because use_pg_rewind is off.",
-            Some(true) | None => " With use_pg_rewind, Patroni tries to rewind it by itself, and keeps no copy.",
+            Some(false) => " Patroni won't rewind it, because use_pg_rewind is off.",
+            Some(true) | None => {
+                " With use_pg_rewind, Patroni tries to rewind it automatically, without keeping a copy."
+            }
         };
     }
 

@@ -55,7 +55,7 @@ impl NodeStatus {
         let name = &self.name;
         if !self.warnings.is_empty() {
             return format!(
-                "{name} works, but has {}",
+                "{name} is working, but has {}",
                 count_with_noun(self.warnings.len() as u64, "warning")
             );
         }
@@ -64,7 +64,7 @@ impl NodeStatus {
             (Some("standby"), Some(upstream)) => {
                 let lag = self.lag_bytes.filter(|bytes| *bytes >= NOTABLE_LAG_BYTES);
                 let behind = lag.map_or(String::new(), |bytes| format!(", {} behind", format_bytes(bytes)));
-                format!("{name} is healthy: it streams from {upstream}, and replays{behind}")
+                format!("{name} is healthy: it is streaming from {upstream} and replaying{behind}")
             }
             _ if self.subscriptions > 0 => {
                 format!("{name} is healthy: changes are arriving, but this check doesn't compare rows")

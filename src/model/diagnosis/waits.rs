@@ -18,25 +18,26 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
         ),
         WaitKind::RestoreCommand => (
             "restore-command-hangs",
-            "Its restore_command doesn't return, and has no timeout. A standby tries that command before it streams. Find out \
-             what the command waits for."
+            "Its restore_command is hanging, and has no timeout. A standby tries that command before it streams. Find \
+             out what the command is waiting for."
                 .to_owned(),
         ),
         WaitKind::ArchiveCommand => (
             "archive-command-hangs",
             format!(
-                "Its archive_command is slow or hangs. It has no timeout, so nothing is logged while it runs. {node} keeps all later segments, \
-                 and a shutdown would wait too. Find out what the command waits for. A new setting counts only after the running \
-                 command has ended."
+                "Its archive_command is slow or hanging. It has no timeout, so nothing is logged while it runs. {node} \
+                 keeps all later segments, and a shutdown would wait too. Find out what the command is waiting for. A \
+                 new setting takes effect only after the running command has ended."
             ),
         ),
         WaitKind::Connect => (
             "connection-hangs",
-            "Its attempt to connect gets no answer. The address may be wrong, or a firewall may drop the packets.".to_owned(),
+            "Its connection attempt is getting no response. The address may be wrong, or a firewall may be dropping \
+             the packets.".to_owned(),
         ),
         WaitKind::SynchronousStandby => (
             "synchronous-rule",
-            format!("Its commit waits for a synchronous standby of {node}, which doesn't confirm it."),
+            format!("Its commit is waiting for confirmation from one of {node}'s synchronous standbys."),
         ),
         WaitKind::StandbySlots => (
             "standby-slots",
@@ -63,7 +64,7 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
     };
 
     let mut evidence = vec![format!(
-        "on {node}, process {} ({}) waits in {}",
+        "on {node}, process {} ({}) is waiting in {}",
         wait.pid, wait.process, wait.event
     )];
     evidence.extend(wait.blocker.as_ref().map(describe_blocker));
@@ -93,21 +94,21 @@ fn describe_conflict(wait: &Wait) -> String {
         "Replay would remove rows that a query on the standby may still need."
     };
     let prevention = if wait.kind == WaitKind::SnapshotConflict {
-        " hot_standby_feedback = on avoids such conflicts in future, and lets the primary's tables grow instead."
+        " hot_standby_feedback = on avoids such conflicts in future, at the cost of table bloat on the primary."
     } else {
         ""
     };
     format!(
-        "{conflict} It waits for up to max_standby_streaming_delay, and for ever if that is -1. Ending that session lets replay \
-         continue; its client gets an error.{prevention}"
+        "{conflict} It waits for up to max_standby_streaming_delay, or forever if that is -1. Ending that session lets \
+         replay continue; its client gets an error.{prevention}"
     )
 }
 
 fn describe_lock(node: &NodeName, wait: &Wait) -> String {
     let what = if wait.process == "walsender" && wait.event == "transactionid" {
-        format!("A new logical slot waits until all transactions on {node} that have written have ended.")
+        format!("A new logical slot has to wait for all open write transactions on {node} to finish.")
     } else {
-        format!("It waits for a lock that another transaction on {node} holds.")
+        format!("It is waiting for a lock that another transaction on {node} holds.")
     };
     let next_step = match &wait.blocker {
         Some(Session {
@@ -115,14 +116,14 @@ fn describe_lock(node: &NodeName, wait: &Wait) -> String {
             is_committing: true,
             ..
         }) => format!(
-            "Process {pid} has committed there, and waits for a synchronous standby. Ending that process would roll nothing \
-             back, so repair the standby: `why {node}` names it."
+            "Process {pid} has committed there, and is waiting for a synchronous standby. Ending that process wouldn't \
+             roll anything back, so repair the standby: `why {node}` names it."
         ),
         Some(Session { pid, .. }) => format!(
-            "Commit the transaction of process {pid}, or roll it back with `SELECT pg_terminate_backend({pid})`, which discards \
-             its changes."
+            "Commit the transaction in process {pid}, or roll it back with `SELECT pg_terminate_backend({pid})`, which \
+             discards its changes."
         ),
-        None => "No session has it, so look in pg_prepared_xacts.".to_owned(),
+        None => "No session owns that transaction, so look in pg_prepared_xacts.".to_owned(),
     };
     format!("{what} {next_step}")
 }

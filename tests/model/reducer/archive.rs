@@ -300,7 +300,7 @@ fn failing_archiver_of_the_user_is_a_problem() {
     assert_eq!(lab.count(&finding("p", Symptom::NotArchiving)), 1);
     let header = lab.header_text();
     assert!(
-        header.contains("▲ p doesn't archive: pg_wal +40 MB") && !header.contains("no faults"),
+        header.contains("▲ p isn't archiving: pg_wal +40 MB") && !header.contains("no faults"),
         "{header}"
     );
     lab.assert_archive("archiver(p) = failing");

@@ -226,7 +226,7 @@ fn standby_that_streams_and_does_not_replay_is_not_healthy() {
         lab.observe("s1", sample);
     }
 
-    assert_eq!(lab.badges(), ["s1 doesn't replay"]);
+    assert_eq!(lab.badges(), ["s1 isn't replaying"]);
 }
 
 #[test]

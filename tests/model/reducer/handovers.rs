@@ -391,7 +391,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     assert!(
         whole(&lab, 0)
             .unwrap_err()
-            .contains("s2 doesn't stream from p: disconnected")
+            .contains("s2 isn't streaming from p: disconnected")
     );
 
     // p is gone, s1 is the primary: p comes back by rejoin alone, and s2 must be repointed.

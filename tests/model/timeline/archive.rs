@@ -202,7 +202,7 @@ fn report_has_the_archive_the_backups_and_the_restores() {
     let fields = serde_json::json!([json["archive"], json["backups"], json["restores"]]);
     assert_snapshot!("archive_report_json", serde_json::to_string_pretty(&fields).unwrap());
     let text = ReportFormat::Markdown.render(&report, lab.model());
-    assert!(text.contains("the restored copy r lacked "), "{text}");
+    assert!(text.contains("the restored copy r was missing "), "{text}");
     let from = text.find("## The WAL archive").unwrap();
     let to = text.find("## What happened").unwrap();
     assert_snapshot!("archive_report_markdown", text[from..to].to_owned());

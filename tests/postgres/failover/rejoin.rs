@@ -189,7 +189,7 @@ async fn failed_base_backup_keeps_settings(harness: &mut Harness) {
     assert_refused(
         harness,
         "rejoin p rebuild",
-        "p keeps the data that it had. p stays down",
+        "p's data is unchanged. p stays down",
     )
     .await;
     harness.command("start p").await;

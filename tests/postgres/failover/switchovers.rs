@@ -128,9 +128,9 @@ async fn lossy_switchover_is_aborted(mut harness: Harness) {
         .await;
     let why = last_handover(harness.model()).failed.clone().expect("it failed");
     let words = [
-        "s1 has replayed up to ",
-        " only; p's last record is at ",
-        "p is started again and stays the primary",
+        "s1 has only replayed up to ",
+        "; p's last record is at ",
+        "p was started again and stays the primary",
     ];
     assert!(words.iter().all(|part| why.contains(part)), "{why}");
     harness.until_mentioned(&why).await;

@@ -44,7 +44,7 @@ async fn firewalled_containers_use_sidecar_relays() {
         .expect("the relays run as a sidecar");
 
     assert!(
-        why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(),
+        why.contains("is reaching this host at") && harness.model().shared.platform.direct_links.is_none(),
         "{why}"
     );
     harness.command("heartbeat off").await;
@@ -94,7 +94,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         .expect("the links are direct");
 
     assert!(
-        why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"),
+        why.contains("is reaching this host at") && why.contains("Allow TCP from the lab's network"),
         "{why}"
     );
     harness.assert_entry(EntryKind::Platform, Tone::Warn);
@@ -102,7 +102,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     arrives(&mut harness, &["s1", "s2"]).await;
     for fault in ["cut p s1", "isolate s1", "slow p s1 80ms"] {
         let refused = harness.try_command(fault).await.unwrap_err();
-        assert!(refused.contains("they are direct: no connection of s"), "{refused}");
+        assert!(refused.contains("they are direct: no connection from s"), "{refused}");
     }
 
     // Traffic from the host to containers still passes, so client link faults work.

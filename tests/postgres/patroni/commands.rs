@@ -28,7 +28,7 @@ async fn settings_go_through_patroni(lab: &mut Harness) {
     lab.command("set work_mem default").await;
     assert_eq!(lab.psql("s1", "SHOW work_mem").await, "4MB");
     let failure = lab.try_command("set work_mem nonsense").await.unwrap_err();
-    assert!(failure.contains("taken it back"), "{failure}");
+    assert!(failure.contains("reverted the change"), "{failure}");
     assert!(!shell(lab, "s2", "patronictl show-config").await.contains("work_mem"));
 
     run_all(lab, &["sync first 2 (s1, s2)", "sync off"]).await;

@@ -135,7 +135,7 @@ async fn alter_system_overrides_the_rule_but_not_the_command_line(lab: &mut Harn
     ] {
         lab.psql("p", statement).await;
     }
-    let diagnosis = until_explained(lab, "p", "isn't Patroni's").await;
+    let diagnosis = until_explained(lab, "p", "didn't choose that rule").await;
     type_fix(lab, "p", &diagnosis).await;
     until_writes(lab, 20).await;
 
@@ -187,8 +187,8 @@ async fn until_all_healthy(lab: &mut Harness) {
 async fn error_that_ends_patroni_is_quoted(lab: &mut Harness) {
     lab.command("stop s2").await;
     for (script, error, explanation) in [
-        ("s/^  nosync/ nosync/", "line 7", "no valid YAML"),
-        ("s/^etcd3/etdc3/", "distributed configuration store", "no section etcd3"),
+        ("s/^  nosync/ nosync/", "line 7", "not valid YAML"),
+        ("s/^etcd3/etdc3/", "distributed configuration store", "no etcd3 section"),
         ("s/^name: .*/name: s1/", "a node named 's1'", "another member"),
         ("s/^  password: ./&x/", "authentication failed", "password for etcd"),
         ("s/data_dir/datadir/", "KeyError: 'data_dir'", "with this error"),
@@ -226,7 +226,7 @@ async fn wrong_address_of_etcd_is_no_healthy_node(lab: &mut Harness) {
 async fn silent_api_is_no_healthy_node(lab: &mut Harness) {
     let signal = |name: &str| format!("pkill -{name} -f \"python.* $HOME/patroni.yml\"");
     shell(lab, "s2", &signal("STOP")).await;
-    let diagnosis = until_explained(lab, "s2", "its REST API is silent").await;
+    let diagnosis = until_explained(lab, "s2", "its REST API isn't responding").await;
     assert!(
         lab.model()
             .badges()

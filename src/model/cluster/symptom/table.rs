@@ -53,7 +53,7 @@ symptoms! {
         summary: "{node} has no server",
         end: None,
         inspect: "ls $PGDATA",
-        when: "no server has run there",
+        when: "no server has been started on it",
     }
     Starting = "starting" {
         level: Problem,
@@ -62,7 +62,7 @@ symptoms! {
         summary: "{node} is starting",
         end: None,
         inspect: SHOW_STATE,
-        when: "its server accepts no connections yet",
+        when: "its server isn't accepting connections yet",
     }
     Stopping = "stopping" {
         level: Problem,
@@ -71,7 +71,7 @@ symptoms! {
         summary: "{node} is still shutting down",
         end: None,
         inspect: SHOW_STATE,
-        when: "it is shutting down. After 1.5 s the lab says what that is waiting for",
+        when: "it is shutting down. After 1.5 s the lab says what the shutdown is waiting for",
     }
     Down = "down" {
         level: Problem,
@@ -80,7 +80,7 @@ symptoms! {
         summary: "{node} is down",
         end: None,
         inspect: SHOW_STATE,
-        when: "its server has ended, or has failed to start",
+        when: "its server has stopped or failed to start",
     }
     Frozen = "frozen" {
         level: Problem,
@@ -95,7 +95,7 @@ symptoms! {
         level: Problem,
         questions: &[Progress],
         grace_ms: 0,
-        summary: "{node} doesn't answer",
+        summary: "{node} isn't responding",
         end: None,
         inspect: SHOW_STATE,
         when: "its server is running, but the lab can't query it",
@@ -104,10 +104,10 @@ symptoms! {
         level: Problem,
         questions: &[Progress],
         grace_ms: 0,
-        summary: "{node} refuses new connections",
+        summary: "{node} is refusing new connections",
         end: None,
         inspect: "grep -v '^#' $PGDATA/pg_hba.conf",
-        when: "since a reload it refuses new connections, while the open ones still work",
+        when: "it has been refusing new connections since a reload, but existing ones still work",
     }
     SecondPrimary = "second primary" {
         level: Problem,
@@ -116,7 +116,7 @@ symptoms! {
         summary: "{node} is a primary too",
         end: None,
         inspect: SHOW_TIMELINE,
-        when: "it accepts writes besides the lab's primary",
+        when: "it is accepting writes, and so is the lab's primary",
     }
     Diverged = "diverged" {
         level: Problem,
@@ -125,25 +125,26 @@ symptoms! {
         summary: "{node} has diverged from {peer}",
         end: None,
         inspect: SHOW_TIMELINE,
-        when: "a standby has a history of its own",
+        when: "a standby's history has diverged from its upstream's",
     }
     NotConnected = "not connected" {
         level: Problem,
         questions: &[Replay, Rows],
         grace_ms: 0,
-        summary: "{node} doesn't stream from {peer}",
+        summary: "{node} isn't streaming from {peer}",
         end: None,
         inspect: r#"psql -c "SELECT status, sender_host, sender_port, slot_name FROM pg_stat_wal_receiver""#,
-        when: "a standby or a subscription gets nothing, also if standbys only stream from each other",
+        when: "a standby or a subscription isn't receiving anything, or standbys are only streaming from each other",
     }
     NotReplaying = "not replaying" {
         level: Problem,
         questions: &[Replay],
         grace_ms: 0,
-        summary: "{node} doesn't replay",
-        end: Some("{node} replays again"),
+        summary: "{node} isn't replaying",
+        end: Some("{node} is replaying again"),
         inspect: SHOW_REPLAY,
-        when: "replay is paused, or has stood still for 3 s with WAL to replay. A delay doesn't count, nor does half a record",
+        when: "replay is paused, or has been stuck for 3 s with WAL to replay. A delay doesn't count, nor does an \
+            incomplete record",
     }
     NotRestoring = "not restoring" {
         level: Problem,
@@ -153,58 +154,60 @@ symptoms! {
         summary: "{node} has stopped reading the archive",
         end: None,
         inspect: r#"psql -c "SHOW restore_command"; ls $ARCHIVE | tail"#,
-        when: "a standby that only reads the archive doesn't get past a segment that is there",
+        when: "a standby that only reads the archive can't get past a segment that is there",
     }
     NotArchiving = "not archiving" {
         level: Problem,
         questions: &[PileUp, Restore],
         grace_ms: 0,
-        summary: "{node} doesn't archive: pg_wal +{unarchived}",
-        end: Some("{node} archives again"),
+        summary: "{node} isn't archiving: pg_wal +{unarchived}",
+        end: Some("{node} is archiving again"),
         inspect: SHOW_ARCHIVER,
-        when: "segments are waiting, and the archiver fails, has ended with a FATAL, or has archived none for 5 s",
+        when: "segments are waiting, and the archiver is failing, has exited with a FATAL error, or has archived \
+            nothing for 5 s",
     }
     CannotApply = "can't apply" {
         level: Problem,
         questions: &[Rows],
         grace_ms: 0,
-        summary: "{node} can't apply a change of {peer}",
+        summary: "{node} can't apply a change from {peer}",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
-        when: "a subscription's worker fails on a change, or on copying a table",
+        when: "a subscription's worker is failing to apply a change or to copy a table",
     }
     NotApplying = "not applying" {
         level: Problem,
         questions: &[Rows],
         grace_ms: CONFIRMED_MS,
-        summary: "{subject} on {node} makes no progress",
+        summary: "{subject} on {node} is making no progress",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
-        when: "its apply worker runs without an error, but its position doesn't move although there is work",
+        when: "its apply worker is running without errors and has work to do, but its position isn't advancing",
     }
     NotCopying = "not copying" {
         level: Problem,
         questions: &[Progress],
         grace_ms: CONFIRMED_MS,
-        summary: "{subject} on {node} doesn't finish copying its tables",
+        summary: "{subject} on {node} is stuck copying its tables",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
-        when: "the first copy of a subscribed table makes no progress",
+        when: "the initial copy of a subscribed table is making no progress",
     }
     LacksTables = "lacks tables" {
         level: Problem,
         questions: &[Rows],
         grace_ms: CONFIRMED_MS,
-        summary: "{subject} on {node} doesn't get all tables",
+        summary: "{subject} on {node} isn't getting all tables",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
-        when: "a publication is missing or empty, has tables that the subscription doesn't know, or no longer has one that it does",
+        when: "a publication is missing or empty, has tables that the subscription doesn't know about, or no longer \
+            has one that is subscribed",
     }
     RowsDiffer = "rows differ" {
         level: Problem,
         questions: &[Rows],
         grace_ms: 0,
-        summary: "the rows of {node} and {peer} differ",
+        summary: "the rows on {node} and {peer} differ",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
         when: "the last `diff` found differences after all changes had arrived",
@@ -213,7 +216,7 @@ symptoms! {
         level: Problem,
         questions: &[Commits],
         grace_ms: 0,
-        summary: "commits wait on {node}",
+        summary: "commits are waiting on {node}",
         end: None,
         inspect: SHOW_COMMITS,
         when: "a commit is waiting while the rule can't be met, or has waited 3 s for a standby. The lab's clients are waiting for a lock, or have waited 5 s for anything",
@@ -222,10 +225,10 @@ symptoms! {
         level: Problem,
         questions: &[Commits],
         grace_ms: 0,
-        summary: "writes fail on {node}",
+        summary: "writes are failing on {node}",
         end: None,
         inspect: r#"psql -c "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')""#,
-        when: "a primary answers, but the lab's clients get only errors",
+        when: "a primary is responding, but the lab's clients are getting only errors",
     }
     CannotRestore = "can't restore" {
         level: Problem,
@@ -240,7 +243,7 @@ symptoms! {
         level: Problem,
         questions: &[Failover],
         grace_ms: 0,
-        summary: "Patroni doesn't run on {node}",
+        summary: "Patroni isn't running on {node}",
         end: None,
         inspect: SHOW_MEMBERS,
         when: "its [Patroni](patroni.md) isn't running",
@@ -249,10 +252,10 @@ symptoms! {
         level: Problem,
         questions: &[Failover],
         grace_ms: 0,
-        summary: "Patroni on {node} doesn't answer",
+        summary: "Patroni on {node} isn't responding",
         end: None,
         inspect: SHOW_MEMBERS,
-        when: "its Patroni's REST API has been silent for 5 s",
+        when: "its Patroni's REST API hasn't responded for 5 s",
     }
     OtherScope = "other scope" {
         level: Problem,
@@ -261,7 +264,7 @@ symptoms! {
         summary: "Patroni on {node} is in another cluster",
         end: None,
         inspect: SHOW_MEMBERS,
-        when: "its Patroni names another cluster",
+        when: "its Patroni is configured for a different cluster",
     }
     NoEtcd = "no etcd" {
         level: Problem,
@@ -279,7 +282,7 @@ symptoms! {
         summary: "{node} sees no leader",
         end: None,
         inspect: SHOW_MEMBERS,
-        when: "no node takes the leader key",
+        when: "no node is taking the leader key",
     }
     Behind = "behind" {
         level: Warning,
@@ -288,7 +291,8 @@ symptoms! {
         summary: "{node} is {lag} behind",
         end: Some("{node} is no longer far behind"),
         inspect: SHOW_REPLAY,
-        when: "a standby is 16 MB or 10 s behind. A subscription is 16 MB behind, or is busy with one transaction for seconds",
+        when: "a standby is 16 MB or 10 s behind. A subscription is 16 MB behind, or has been busy with one \
+            transaction for several seconds",
     }
     Unchecked = "unchecked" {
         level: Warning,
@@ -312,17 +316,17 @@ symptoms! {
         level: Warning,
         questions: &[Commits],
         grace_ms: 0,
-        summary: "the rule on {node} may count a connection that is no standby",
-        end: Some("the rule on {node} counts no other connection any more"),
+        summary: "the rule on {node} may count a non-standby connection",
+        end: Some("the rule on {node} no longer counts a non-standby connection"),
         inspect: SHOW_COMMITS,
-        when: "the rule may count a connection that isn't a standby of the lab",
+        when: "the rule may count a connection that isn't one of the lab's standbys",
     }
     LockWait = "lock wait" {
         level: Warning,
         questions: &[Commits],
         grace_ms: 0,
-        summary: "sessions wait for a lock on {node}",
-        end: Some("no session on {node} waits for a lock any more"),
+        summary: "sessions are waiting for a lock on {node}",
+        end: Some("sessions on {node} are no longer waiting for a lock"),
         inspect: SHOW_WAITS,
         when: "sessions have waited 2 s for a lock",
     }
@@ -333,16 +337,17 @@ symptoms! {
         summary: "a client got an error on {node}",
         end: None,
         inspect: "grep -E 'ERROR|FATAL' ~/server.log | tail",
-        when: "in the last minute, a statement failed because of a conflict with replay, a missing replica identity or too low a `wal_level`, or with a duplicate integer key on a present or former subscriber",
+        when: "in the last minute, a statement failed because of a conflict with replay, a missing replica identity or \
+            too low a `wal_level`, or with a duplicate integer key on a current or former subscriber",
     }
     SlotKeepsWal = "slot keeps wal" {
         level: Warning,
         questions: &[PileUp],
         grace_ms: 0,
-        summary: "the slot {subject} keeps {kept} of WAL on {node}",
-        end: Some("the slot {subject} no longer makes {node} keep much WAL"),
+        summary: "slot {subject} is keeping {kept} of WAL on {node}",
+        end: Some("slot {subject} is no longer keeping much WAL on {node}"),
         inspect: SHOW_SLOTS,
-        when: "a slot keeps more than `max_wal_size`, or an unused one keeps 16 MB",
+        when: "a slot is keeping more than `max_wal_size`, or an unused one is keeping 16 MB",
     }
     SlotLost = "slot lost" {
         level: Warning,
@@ -358,8 +363,8 @@ symptoms! {
         questions: &[PileUp],
         // By default a standby sends its feedback only every ten seconds.
         grace_ms: 12_000,
-        summary: "{subject} holds back VACUUM on {node}",
-        end: Some("{subject} no longer holds back VACUUM on {node}"),
+        summary: "{subject} is holding back VACUUM on {node}",
+        end: Some("{subject} is no longer holding back VACUUM on {node}"),
         inspect: SHOW_SLOTS,
         when: "the `xmin` of a slot or a standby is 1,000 transactions old, and isn't moving",
     }
@@ -385,7 +390,7 @@ symptoms! {
         level: Warning,
         questions: &[Restore],
         grace_ms: 0,
-        summary: "the archive gets nothing from {node}",
+        summary: "the archive is getting nothing from {node}",
         end: None,
         inspect: SHOW_ARCHIVER,
         when: "your own `archive_command` reports success, and 4 s later `$ARCHIVE` doesn't have that segment, plain or gzipped",
@@ -415,22 +420,22 @@ symptoms! {
         summary: "{node} wouldn't archive after a failover",
         end: None,
         inspect: r#"psql -c "SHOW archive_mode""#,
-        when: "the primary archives, and a standby has `archive_mode = off`",
+        when: "the primary is archiving, but a standby has `archive_mode = off`",
     }
     RestoreIncomplete = "restore incomplete" {
         level: Warning,
         questions: &[Restore],
         grace_ms: 0,
-        summary: "{node} lacks acknowledged writes",
+        summary: "{node} is missing acknowledged writes",
         end: None,
         inspect: SHOW_TIMELINE,
-        when: "a restored copy lacks acknowledged writes from before its target",
+        when: "a restored copy is missing acknowledged writes from before its target",
     }
     CopyWaits = "copy waits" {
         level: Warning,
         questions: &[Progress],
         grace_ms: CONFIRMED_MS,
-        summary: "a copy of {node} makes no progress",
+        summary: "a copy of {node} is making no progress",
         end: None,
         inspect: SHOW_WAITS,
         when: "a base backup or a new slot is waiting for a checkpoint, the archiver or an open transaction",
@@ -442,7 +447,7 @@ symptoms! {
         summary: "{node} needs a restart",
         end: None,
         inspect: r#"psql -c "SELECT name, s.setting AS in_force, f.setting AS in_file, f.sourcefile FROM pg_settings s LEFT JOIN pg_file_settings f USING (name) WHERE pending_restart""#,
-        when: "a reload has found a changed setting that takes effect only at a start",
+        when: "a reload has found a changed setting that takes effect only after a restart",
     }
     HasTarget = "has target" {
         level: Warning,
@@ -460,7 +465,8 @@ symptoms! {
         summary: "no standby would take over from {node}",
         end: None,
         inspect: r#"psql -c "SELECT application_name, state, replay_lsn FROM pg_stat_replication""#,
-        when: "the primary has standbys and none may take over, an election would wait, or Patroni is paused",
+        when: "the primary has standbys but none is eligible to take over, an election would wait, or Patroni is \
+            paused",
     }
     CannotLead = "can't lead" {
         level: Warning,
@@ -469,7 +475,7 @@ symptoms! {
         summary: "{node} can't become the leader",
         end: None,
         inspect: SHOW_MEMBERS,
-        when: "a member can't use the watchdog that it requires, or publishes an address that doesn't lead to it",
+        when: "a member can't use the watchdog that it requires, or publishes an address that doesn't point to it",
     }
     NotSynchronous = "not synchronous" {
         level: Warning,
@@ -478,7 +484,8 @@ symptoms! {
         summary: "commits on {node} are no longer synchronous",
         end: None,
         inspect: r#"psql -c "SELECT setting, sourcefile FROM pg_settings WHERE name = 'synchronous_standby_names'""#,
-        when: "a primary with standbys has no rule, although the one before it had one, or Patroni's synchronous mode is on",
+        when: "a primary with standbys has no rule, although the previous primary had one, or Patroni's synchronous \
+            mode is on",
     }
     CannotRewind = "can't rewind" {
         level: Warning,
@@ -503,9 +510,9 @@ symptoms! {
         level: Warning,
         questions: &[Failover],
         grace_ms: CONFIRMED_MS,
-        summary: "{subject} is ahead of all standbys of {node}",
+        summary: "{subject} is ahead of all of {node}'s standbys",
         end: None,
         inspect: SHOW_SLOTS,
-        when: "no standby is streaming, and a failover slot's subscriber has changes that they all lack",
+        when: "no standby is streaming, and a failover slot's subscriber has changes that none of them has",
     }
 }

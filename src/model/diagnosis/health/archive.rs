@@ -22,8 +22,8 @@ impl<'a> Model<'a> {
         } else if self.archive.is_full && self.primary.as_ref() == Some(&node.name) {
             add(Symptom::ArchiveFull, Cause::Archive(ArchiveCause::Full));
         } else if node.archiver_state() == Some(ArchiverState::Behind) {
-            let text = "It writes WAL faster than archive_command stores it, so pg_wal grows, and a restore would lack the newest \
-                        writes.";
+            let text = "It is writing WAL faster than archive_command can store it, so pg_wal is growing, and a \
+                        restore would miss the newest writes.";
             add(
                 Symptom::ArchiverBehind,
                 explained("archiver-slow", text)
@@ -112,8 +112,8 @@ impl<'a> Model<'a> {
 
         match cause {
             ArchiveCause::BrokenCommand => {
-                let text = "`archive fail` has broken its archive_command. Commits continue, and pg_wal keeps what the archive \
-                            lacks.";
+                let text = "`archive fail` has broken its archive_command. Commits continue, and pg_wal keeps the WAL \
+                            that hasn't been archived.";
                 explained("archive-fault", text)
                     .quoting(node.errors.last(Activity::Archiving))
                     .fixed_by(self, ArchiveCommand::HealNode(node.name.clone()))
@@ -150,7 +150,7 @@ impl<'a> Model<'a> {
         let hole = holes.iter().find(|hole| end.is_none_or(|end| hole.first == end));
         let missing = match (hole, end) {
             (Some(Hole { first, count }), _) => format!(
-                "{} {} missing, from {first} on",
+                "{} {} missing, starting at {first}",
                 count_with_noun(*count, "segment"),
                 singular_or_plural(*count, "is", "are")
             ),
@@ -173,24 +173,24 @@ impl<'a> Model<'a> {
             ),
             Some(ArchiveCause::MissingHistory(id)) => (
                 "history-file-missing",
-                format!("The archive lacks {id:08X}.history, so recovery didn't find the later timelines."),
+                format!("The archive is missing {id:08X}.history, so recovery didn't find the later timelines."),
             ),
-            Some(_) => ("archive-hole", "The archive has a hole, and recovery took that for its end.".to_owned()),
+            Some(_) => ("archive-hole", "The archive has a hole, and recovery stopped there.".to_owned()),
             None if self.primary_node().is_some_and(|primary| primary.archive_mode().is_off()) => (
                 "archive-mode-off",
                 "The primary has archive_mode = off, so its WAL never reached the archive.".to_owned(),
             ),
             None => (
                 "not-archived",
-                "Recovery ended with the WAL that it found in the archive. A segment is archived only when it is full, or is \
-                 switched."
+                "Recovery stopped at the end of the WAL in the archive. A segment is archived only when it is full, or \
+                 after a WAL switch."
                     .to_owned(),
             ),
         };
         let writes = count_with_noun(missing, "acknowledged write");
         explained(
             cause,
-            format!("The restore ended without an error, and lacks {writes}. {why}"),
+            format!("The restore finished without an error, but is missing {writes}. {why}"),
         )
         .with_evidence(node.errors.command_output())
     }
@@ -198,8 +198,8 @@ impl<'a> Model<'a> {
     fn explain_unstored_segment(self, node: &Node) -> Diagnosis {
         let segment = node.unstored_segment(self.shared.now);
         let text = format!(
-            "Its archive_command has reported success for {}, and the lab's archive has no such file. PostgreSQL removes what it \
-             takes for archived: unless the command stores it elsewhere, that WAL is lost.",
+            "Its archive_command reported success for {}, but the lab's archive has no such file. PostgreSQL removes \
+             WAL that it believes is archived: unless the command stores it elsewhere, that WAL is lost.",
             segment.map(|segment| segment.to_string()).unwrap_or_default()
         );
         explained("segment-not-stored", text).with_evidence(describe_archiver(node))
@@ -210,9 +210,11 @@ impl<'a> Model<'a> {
 pub(in crate::diagnosis) fn explain_unknown_cause(node: &Node) -> Diagnosis {
     let text = match node.archiver().and_then(|archiver| archiver.failing_file.as_ref()) {
         Some(file) => {
-            format!("pg_stat_archiver shows that archive_command has failed for {file}, and the log doesn't say why.")
+            format!("pg_stat_archiver shows that archive_command has failed for {file}, but the log doesn't say why.")
         }
-        None => "Segments wait, and its log has no error. Its archive_command may be empty, or may hang.".to_owned(),
+        None => "Segments are waiting to be archived, but its log shows no error. Its archive_command may be empty or \
+            hanging."
+            .to_owned(),
     };
     explained(UNKNOWN, text).with_evidence(describe_archiver(node))
 }

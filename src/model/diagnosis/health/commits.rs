@@ -140,8 +140,8 @@ impl<'a> Model<'a> {
         let is_unmet = self.write_target_name() == Some(&node.name) && self.required_standbys().blocked;
         let mut diagnosis = if let Cause::NoFlushPosition(row) = finding.cause {
             let text = format!(
-                "{} is connected, and reports no flush position, so PostgreSQL doesn't count it. pg_receivewal reports one \
-                 only with --synchronous, so start it again with that option.",
+                "{} is connected but isn't reporting a flush position, so PostgreSQL doesn't count it. pg_receivewal \
+                 reports one only with --synchronous, so start it again with that option.",
                 row.name
             );
             explained("no-flush-position", text)
@@ -150,8 +150,8 @@ impl<'a> Model<'a> {
         } else if is_unmet && self.writer.plan.level.waits_for_standbys() {
             explained("synchronous-rule", self.describe_rule().text)
         } else {
-            let text = "A commit returns only when enough of the standbys in synchronous_standby_names have confirmed it. One \
-                        of them is missing, or is slow to answer.";
+            let text = "A commit returns only when enough of the standbys in synchronous_standby_names have confirmed \
+                        it. One of them is missing, or is slow to respond.";
             explained("synchronous-rule", text)
         };
 
@@ -189,11 +189,11 @@ fn explain_slow_replay(standby: &Node) -> Diagnosis {
             "{name} has recovery_min_apply_delay = {}, so each such commit takes that long.",
             format_delay(ms)
         ),
-        None => format!("`why {name}` says why it doesn't."),
+        None => format!("`why {name}` shows the reason."),
     };
     let text = format!(
-        "With synchronous_commit = remote_apply, a commit waits until the standby has replayed it. {name} has received WAL \
-         that it doesn't replay. {why}"
+        "With synchronous_commit = remote_apply, a commit waits until the standby has replayed it. {name} has received \
+         WAL but isn't replaying it. {why}"
     );
     explained("waits-for-replay", text)
 }
@@ -215,11 +215,12 @@ pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Di
         open_s,
     } = lock;
     let sessions = count_with_noun(*waiting, "session");
-    let wait = singular_or_plural(*waiting, "waits", "wait");
+    let wait = singular_or_plural(*waiting, "is waiting", "are waiting");
     if *pid == 0 {
         let text = format!(
-            "{sessions} {wait} for a lock on {table}. A prepared transaction holds it, and that survives a restart. Ask its \
-             owner whether it needs COMMIT PREPARED or ROLLBACK PREPARED, which discards its changes."
+            "{sessions} {wait} for a lock on {table}. A prepared transaction holds the lock, and will still hold it \
+             after a restart. Ask its owner whether it needs COMMIT PREPARED or ROLLBACK PREPARED, which discards its \
+             changes."
         );
         return Diagnosis {
             inspect: vec![ShellLine::new(node, r#"psql -c "SELECT * FROM pg_prepared_xacts""#)],

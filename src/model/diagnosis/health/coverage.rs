@@ -22,7 +22,7 @@ impl<'a> Model<'a> {
         if self.primary.as_ref() == Some(&node.name) && node.accepts_writes() {
             match &self.archive.store.error {
                 Some(why) => {
-                    let text = "The archive can't be listed, so it is unknown how far a restore would get.";
+                    let text = "The archive can't be listed, so the lab can't tell how far a restore would get.";
                     let diagnosis = explained("archive-unreadable", text).with_evidence([why]);
                     found.push(Finding::new(node, Symptom::ArchiveUnchecked, diagnosis.into()));
                 }

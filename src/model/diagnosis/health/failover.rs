@@ -73,7 +73,7 @@ impl<'a> Model<'a> {
     /// Why a standby wouldn't be promoted, as the rest of a sentence that begins with its name.
     fn why_not_promotable(self, standby: &Node) -> Option<&'static str> {
         if !standby.is_responding() {
-            Some("doesn't answer")
+            Some("isn't responding")
         } else if self.has_diverged(standby) {
             Some("has diverged")
         } else if self.describe_pausing_shortfall(&standby.name).is_some() {
@@ -85,7 +85,7 @@ impl<'a> Model<'a> {
 
     fn why_patroni_passes_over(self, patroni: &Patroni, standby: &Node) -> Option<&'static str> {
         let Some(status) = patroni.member(&standby.name)?.status.as_ref() else {
-            return Some("has no Patroni that answers");
+            return Some("has an unresponsive Patroni");
         };
 
         let config = &patroni.keys.config;
@@ -94,11 +94,11 @@ impl<'a> Model<'a> {
             .zip(config.max_lag_bytes)
             .is_some_and(|(lag, most)| lag > most);
         if status.has_nofailover_tag {
-            Some("has the tag nofailover")
+            Some("has the nofailover tag")
         } else if status.has_watchdog_failed {
             Some("requires a watchdog that it can't use")
         } else if !self.patroni_may_elect(&standby.name, &patroni.keys.sync_standbys) {
-            Some("is no synchronous standby")
+            Some("is not a synchronous standby")
         } else if lags {
             Some("is more than maximum_lag_on_failover behind")
         } else {
@@ -117,9 +117,9 @@ impl<'a> Model<'a> {
         };
         let wrong_address = |section: &str, address: &str, consequence: &str| {
             let text = format!(
-                "It tells the other members to reach it at {address}, and that address doesn't lead to {name}. {consequence} \
-                 Correct {section}.connect_address in its patroni.yml, and send its Patroni SIGHUP. `patronictl reload` \
-                 uses the address that a member has published for its REST API."
+                "It tells the other members to reach it at {address}, but that address doesn't point to {name}. \
+                 {consequence} Correct {section}.connect_address in its patroni.yml, and send SIGHUP to its Patroni. \
+                 `patronictl reload` uses the address that a member has published for its REST API."
             );
             with_setting(section, explained("patroni-address", text))
         };
@@ -130,22 +130,22 @@ impl<'a> Model<'a> {
                 let reasons = joined(self.intended_standbys().filter_map(reason), ", and ");
                 explained(
                     "no-candidate",
-                    format!("If {name} fails now, nobody can write: {reasons}."),
+                    format!("If {name} fails now, nobody will be able to write: {reasons}."),
                 )
             }
             FailoverObstacle::Election => explained(
                 "election-would-wait",
-                "A standby that doesn't answer may be the only one with some acknowledged writes, so a failover would wait \
-                 for it.",
+                "A standby that isn't responding may be the only one with some acknowledged writes, so a failover \
+                 would wait for it.",
             ),
             FailoverObstacle::PatroniPaused => {
-                let text = "The cluster is paused, so Patroni promotes no standby, and restarts no server. Resume it when the \
-                            maintenance is over.";
+                let text = "The cluster is paused, so Patroni won't promote a standby or restart a server. Resume it \
+                            when the maintenance is over.";
                 explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume)
             }
             FailoverObstacle::Watchdog => {
-                let text = "It requires a watchdog and can't use the device, so its Patroni would refuse the leader key. Make the \
-                            device writable for Patroni, or correct its path, and reload Patroni.";
+                let text = "It requires a watchdog but can't use the device, so its Patroni would refuse the leader \
+                            key. Make the device writable for Patroni, or correct its path, and reload Patroni.";
                 Diagnosis {
                     evidence: vec!["its REST API reports watchdog_failed".to_owned()],
                     ..with_setting("watchdog", explained("patroni-watchdog", text))
@@ -154,11 +154,13 @@ impl<'a> Model<'a> {
             FailoverObstacle::ApiAddress(address) => wrong_address(
                 "restapi",
                 address,
-                "They ask it there before a switchover and during an election.",
+                "They contact it at that address before a switchover and during an election.",
             ),
-            FailoverObstacle::ServerAddress(address) => {
-                wrong_address("postgresql", address, "While it leads, they can't stream from it.")
-            }
+            FailoverObstacle::ServerAddress(address) => wrong_address(
+                "postgresql",
+                address,
+                "While it is the leader, they can't stream from it.",
+            ),
         }
     }
 }

@@ -35,8 +35,8 @@ impl<'a> Model<'a> {
         let name = &node.name;
         let diagnosis = if let Some(segment) = self.archived_segment_needed_by(node) {
             let text = format!(
-                "The archive has {segment}, which {name} needs next, but its restore_command isn't fetching it. Compare that \
-                 command with the archive's path and file names. A reload applies a new one."
+                "The archive has {segment}, which {name} needs next, but its restore_command isn't fetching it. \
+                 Compare that command with the archive's path and file names. Changing the command only takes a reload."
             );
             explained("restore-command-fails", text)
         } else if self.archive_has_passed(node) {

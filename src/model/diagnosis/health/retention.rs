@@ -69,22 +69,22 @@ impl<'a> Model<'a> {
         let (cause, why) = match consumer {
             Some(name) if row.active => (
                 "slot-consumer-behind",
-                format!("{name} uses it, and is that far behind."),
+                format!("{name} is using it and is that far behind."),
             ),
             Some(name) => (
                 "slot-inactive",
-                format!("{name} needs that WAL to catch up, and isn't connected."),
+                format!("{name} needs that WAL to catch up, but isn't connected."),
             ),
             None if row.active => (
                 "slot-consumer-behind",
-                "Its consumer is connected, and hasn't confirmed that WAL.".to_owned(),
+                "Its consumer is connected, but hasn't confirmed that WAL.".to_owned(),
             ),
             None => (
                 "slot-inactive",
                 format!(
-                    "Nothing is connected to it, and no standby of {} is set up to use it. Dropping it frees the WAL, but its \
-                     consumer can then never catch up. So find out whose it is before you run \
-                     `SELECT pg_drop_replication_slot('{}')`.",
+                    "Nothing is connected to it, and none of {}'s standbys is set up to use it. Dropping it frees the \
+                     WAL, but its consumer can then never catch up. So find out whose it is before you run `SELECT \
+                     pg_drop_replication_slot('{}')`.",
                     node.name, row.name
                 ),
             ),
@@ -95,14 +95,17 @@ impl<'a> Model<'a> {
             .as_ref()
             .is_some_and(|sample| sample.settings.max_slot_wal_keep_bytes.is_some());
         if row.wal_status == Some(WalStatus::Unreserved) {
-            let outlook = "That is more than max_slot_wal_keep_size, so the slot is lost at the next checkpoint.";
+            let outlook = "That is more than max_slot_wal_keep_size, so the slot will be lost at the next checkpoint.";
             explained("slot-beyond-limit", format!("{outlook} {why}"))
         } else if has_limit {
-            explained(cause, format!("{why} At max_slot_wal_keep_size the slot is lost."))
+            explained(
+                cause,
+                format!("{why} The slot will be lost when it reaches max_slot_wal_keep_size."),
+            )
         } else {
             explained(
                 cause,
-                format!("{why} Without max_slot_wal_keep_size, pg_wal grows until the disk is full."),
+                format!("{why} Without max_slot_wal_keep_size, pg_wal will grow until the disk is full."),
             )
         }
     }
@@ -110,8 +113,8 @@ impl<'a> Model<'a> {
     fn explain_lost_slot(self, node: &Node, row: &SlotRow) -> Diagnosis {
         if let Some(SubscriptionStatus { from, to, .. }) = self.subscription_of_slot(node, row) {
             let text = format!(
-                "{to} gets nothing more of what {from} writes. `leave {to}`, then `join {from} {to}` subscribes again; what \
-                 {to} has missed stays missing."
+                "{to} is no longer receiving {from}'s writes. `leave {to}`, then `join {from} {to}` subscribes again, \
+                 but doesn't bring back the changes that {to} missed."
             );
             return explained("slot-lost", text);
         }
@@ -120,8 +123,8 @@ impl<'a> Model<'a> {
             // A slot's name has only lower-case letters, digits and underscores.
             let drop = format!("psql -c \"SELECT pg_drop_replication_slot('{}')\"", row.name);
             let text = format!(
-                "It can't be used any more, and no standby of {} streams from it. Its consumer needs a new slot, and a new copy \
-                 of the data.",
+                "It can't be used any more, and none of {}'s standbys is streaming from it. Its consumer needs a new \
+                 slot, and a new copy of the data.",
                 node.name
             );
             return Diagnosis {
@@ -133,8 +136,10 @@ impl<'a> Model<'a> {
         let name = &standby.name;
         let (command, text) = if self.has_archive() && !self.archive_has_passed(standby) {
             let command = format!("archive fetch {name}");
-            let text =
-                format!("{name} can't stream the WAL that it lacks. `{command}` lets it catch up from the archive.");
+            let text = format!(
+                "{name} can't stream the WAL that it is missing. `{command}` lets it catch up from the \
+                    archive."
+            );
             (command, text)
         } else {
             let command = format!("rejoin {name}");
@@ -161,15 +166,15 @@ impl<'a> Model<'a> {
         let (cause, why) = match (application, standby, unused) {
             (None, ..) => (
                 "slot-inactive",
-                "Nothing is connected to that slot, so its xmin never advances. Dropping the slot ends that, but its consumer \
-                 can then never catch up."
+                "Nothing is connected to that slot, so its xmin never advances. Dropping the slot fixes that, but its \
+                 consumer can then never catch up."
                     .to_owned(),
             ),
             (_, Some(standby), Some(slot)) => {
                 inspect.push(ShellLine::new(&standby.name, SHOW_XMINS));
                 let text = format!(
-                    "With hot_standby_feedback, {} passes on the xmin of its own slot {}, to which nothing is connected. A \
-                     former primary keeps its slots. If nobody needs that one, drop it on {0}.",
+                    "With hot_standby_feedback, {} is passing on the xmin of its own slot {}, which nothing is \
+                     connected to. A former primary keeps its slots. If nobody needs that one, drop it on {0}.",
                     standby.name,
                     slot.name()
                 );
@@ -186,7 +191,10 @@ impl<'a> Model<'a> {
         };
 
         let (column, consequence) = if holder.is_catalog_xmin {
-            ("catalog_xmin", "old rows of the system catalogs, so those grow")
+            (
+                "catalog_xmin",
+                "old rows from the system catalogs, so the catalogs grow",
+            )
         } else {
             ("xmin", "rows that were deleted or updated since then, so tables grow")
         };
@@ -226,8 +234,8 @@ fn explain_confirmed_wal(node: &Node, row: &SlotRow) -> Option<Diagnosis> {
     }
 
     let Some(writer) = node.inspections().and_then(|known| known.last.oldest_writer.as_ref()) else {
-        let text = "Its consumer has confirmed most of that WAL. The slot's restart_lsn follows only after the transactions from that \
-                    time have ended, and the consumer has confirmed a later change.";
+        let text = "Its consumer has confirmed most of that WAL. The slot's restart_lsn advances only after the \
+                    transactions from that time have ended, and the consumer has confirmed a later change.";
         return Some(explained("slot-restart-behind", text));
     };
 

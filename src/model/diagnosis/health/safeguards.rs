@@ -42,11 +42,13 @@ impl<'a> Model<'a> {
         }
 
         let mut text =
-            "Its files have changed, but the old values stay in force until it restarts. To raise a limit such as \
-                        max_connections, restart the standbys first; to lower one, the primary."
+            "Its configuration files have changed, but the old values stay in force until it restarts. To raise a \
+                        limit such as max_connections, restart the standbys first; to lower one, restart the primary \
+                        first."
                 .to_owned();
         if self.patroni.is_some() {
-            text += " Use `patronictl restart`. What Patroni passes on the command line changes only with `patronictl edit-config`.";
+            text += " Use `patronictl restart`. Settings that Patroni passes on the command line can only be changed \
+                with `patronictl edit-config`.";
         }
         let evidence = settings.iter().map(|setting| format!("still in force: {setting}"));
         Some(explained("pending-restart", text).with_evidence(evidence))
@@ -65,19 +67,19 @@ impl<'a> Model<'a> {
                 let why = if has_standby {
                     "Look for the setting in postgresql.auto.conf, which overrides Patroni, and for nosync tags."
                 } else {
-                    "No standby is streaming, and only synchronous_mode_strict makes commits wait then."
+                    "No standby is streaming, and in that case commits wait only if synchronous_mode_strict is on."
                 };
                 explained(
                     "patroni-no-rule",
-                    format!("Patroni's synchronous_mode is on, but commits wait for no standby. {why}"),
+                    format!("Patroni's synchronous_mode is on, but commits aren't waiting for any standby. {why}"),
                 )
             }
             Some(_) => return None,
             None => explained(
                 "rule-lost-at-promotion",
                 format!(
-                    "The former primary had '{}', but settings aren't replicated, so the next failover can lose acknowledged \
-                     writes. Set a rule that names the present standbys, or confirm this with `sync off`.",
+                    "The former primary had '{}', but settings aren't replicated, so the next failover can lose \
+                     acknowledged writes. Set a rule that names the current standbys, or confirm this with `sync off`.",
                     primary.progress.lost_rule.as_ref()?
                 ),
             ),

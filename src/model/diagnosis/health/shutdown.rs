@@ -78,12 +78,13 @@ impl<'a> Model<'a> {
             ShutdownCause::Archiver => {
                 let waiting = node.archiver().map_or(0, |archiver| archiver.waiting);
                 let text = format!(
-                    "PostgreSQL waits for its archiver, and archive_command has no timeout. Find out what that command waits \
-                     for. `kill {name}` doesn't wait, and the segments stay in pg_wal until {name} runs as a primary again."
+                    "PostgreSQL is waiting for its archiver, and archive_command has no timeout. Find out what that \
+                     command is waiting for. `kill {name}` doesn't wait, and the segments stay in pg_wal until {name} \
+                     runs as a primary again."
                 );
                 Diagnosis {
                     evidence: vec![format!(
-                        "At the last sample, {} waited to be archived",
+                        "At the last sample, the archiver still had {} to archive",
                         count_with_noun(waiting, "file")
                     )],
                     inspect: vec![ShellLine::new(
@@ -152,7 +153,7 @@ impl<'a> Model<'a> {
         let position = |node: &Node| node.sample.as_ref().map(|sample| sample.wal);
         let positions = position(server).zip(receiver.and_then(position));
         if let Some(missing @ 1..) = positions.map(|(end, received)| end.bytes_ahead_of(received)) {
-            return other(format!("node {name} lacks at least {}", format_bytes(missing)));
+            return other(format!("node {name} is at least {} behind", format_bytes(missing)));
         }
 
         let away = self.shared.regions.distance_between(&sender_end, &receiver_end)?;

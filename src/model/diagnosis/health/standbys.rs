@@ -182,14 +182,14 @@ impl<'a> Model<'a> {
         let unreceived = status.unreceived_bytes().unwrap_or_default().min(behind);
         let unreplayed = behind - unreceived;
         let text = if unreceived > unreplayed {
-            "Most of that WAL hasn't arrived yet. The network or the standby's disk is slower than the upstream writes, or the \
-             standby is still catching up."
+            "Most of that WAL hasn't arrived yet. The network or the standby's disk can't keep up with the upstream, \
+             or the standby is still catching up."
         } else {
-            "Most of that WAL has arrived, and replay is slower than the upstream writes. A single process replays it."
+            "Most of that WAL has arrived, but replay can't keep up with the upstream. Replay runs in a single process."
         };
         Diagnosis {
             evidence: vec![format!(
-                "{} are not received, and {} more are not replayed",
+                "{} not yet received, and another {} not yet replayed",
                 format_bytes(unreceived),
                 format_bytes(unreplayed)
             )],
@@ -200,8 +200,8 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_missing_source(self, finding: &Finding) -> Diagnosis {
         let standby = finding.node.name.clone();
         let diagnosis = if finding.cause == Cause::Circle {
-            let text = "Its primary_conninfo leads to standbys that stream from each other. They all look connected, and none of \
-                        them gets anything from a primary.";
+            let text = "Its primary_conninfo points to standbys that stream from each other. They all look connected, \
+                        but none of them is getting anything from a primary.";
             explained("standbys-in-a-circle", text)
         } else if finding.node.has_restore_command() {
             let text =
@@ -226,15 +226,15 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_history(self, finding: &Finding) -> Diagnosis {
         let name = &finding.node.name;
         let Some(source) = self.source_of_changes(finding) else {
-            return explained("own-history", format!("{name} has a history of its own."));
+            return explained("own-history", format!("{name}'s history has diverged."));
         };
 
         let why = if finding.symptom == Symptom::SecondPrimary {
-            format!("{name} and {source} both accept writes, and neither gets the other's")
+            format!("{name} and {source} are both accepting writes, and neither is replicating to the other")
         } else {
             wording::describe_divergence(self, name, &source)
         };
-        let mut text = format!("{why}. As a standby of {source}, {name} loses the rows that only it has.");
+        let mut text = format!("{why}. As a standby of {source}, {name} will lose the rows that only it has.");
 
         // `pg_rewind` takes two histories with one timeline number for the same.
         let mut commands = known_errors::REBUILD.to_vec();
@@ -282,9 +282,9 @@ impl<'a> Model<'a> {
                 }
             }
             (_, Some(target)) => {
-                let text = "Replay is paused, and there is a recovery target: resuming may end recovery there. If it protects \
-                            rows from a later change, copy them first. Without the target, and after a restart, that change is \
-                            replayed.";
+                let text = "Replay is paused, and there is a recovery target: resuming may end recovery there. If it \
+                            protects rows from a later change, copy them first. If you remove the target and restart, \
+                            that change will be replayed.";
                 Diagnosis {
                     evidence: vec![target.to_string()],
                     inspect: vec![ShellLine::new(name, SHOW_TARGETS)],
@@ -293,8 +293,11 @@ impl<'a> Model<'a> {
             }
             (PauseReason::User | PauseReason::Target | PauseReason::Unknown, None) => Diagnosis {
                 evidence: vec!["pg_is_wal_replay_paused() is true".to_owned()],
-                ..explained("replay-paused", "Replay is paused, which doesn't stop a WAL receiver.")
-                    .fixed_by(self, NodeCommand::ResumeReplay(name.clone()))
+                ..explained(
+                    "replay-paused",
+                    "Replay is paused, but that doesn't stop the WAL receiver.",
+                )
+                .fixed_by(self, NodeCommand::ResumeReplay(name.clone()))
             },
         }
     }
@@ -311,7 +314,7 @@ fn explain_target(node: &Node) -> Diagnosis {
         "shutdown" => "shuts down",
         _ => "pauses replay",
     };
-    let text = format!("It has {target}, and there it {action}. pg_basebackup copies such a setting.");
+    let text = format!("It has {target}, so it {action} when it gets there. pg_basebackup copies such a setting.");
     Diagnosis {
         evidence: vec![target.to_string()],
         inspect: vec![ShellLine::new(&node.name, SHOW_TARGETS)],
@@ -323,8 +326,8 @@ fn explain_target(node: &Node) -> Diagnosis {
 pub(in crate::diagnosis) fn explain_apply_delay(node: &Node) -> Diagnosis {
     let delay = format_delay(node.apply_delay_ms().unwrap_or_default());
     let text = format!(
-        "It replays each commit {delay} late, because of recovery_min_apply_delay. If that isn't intended, set it to 0. The \
-         standby then replays everything at once, including any mistake that the delay still keeps from it."
+        "It replays each commit {delay} late, because of recovery_min_apply_delay. If that isn't intended, set it to \
+         0. The standby then replays everything at once, including any mistake that the delay is still holding back."
     );
     Diagnosis {
         evidence: vec![format!("recovery_min_apply_delay = {delay}")],

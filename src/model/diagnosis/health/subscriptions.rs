@@ -141,7 +141,7 @@ impl<'a> Model<'a> {
                 Some(readings) => progress_symptom(readings)?,
                 // The recordings of released versions have no inspections.
                 None if !node.was_ever_inspected() => return None,
-                None => unchecked("the lab's query of pg_stat_activity fails, or is too slow"),
+                None => unchecked("the lab's query of pg_stat_activity is failing or is too slow"),
             },
         };
 
@@ -231,7 +231,8 @@ impl<'a> Model<'a> {
         };
         match cause {
             SubscriptionCause::Disabled => {
-                let text = "The subscription is disabled: by a user, or after an error if it has disable_on_error.";
+                let text = "The subscription was disabled, either by a user or after an error if it has \
+                    disable_on_error.";
                 let error = finding.subscription().and_then(|row| finding.node.last_error_of(row));
                 Diagnosis {
                     fix: commands(
@@ -244,8 +245,8 @@ impl<'a> Model<'a> {
             SubscriptionCause::Dropped => explained(
                 "subscription-dropped",
                 format!(
-                    "Its subscription to {publisher} was dropped. A new one doesn't bring the changes that {publisher} has \
-                     made in the meantime."
+                    "Its subscription to {publisher} was dropped. A new one won't pick up the changes that {publisher} \
+                     has made in the meantime."
                 ),
             ),
             SubscriptionCause::ForwardingLoop => {
@@ -268,9 +269,9 @@ impl<'a> Model<'a> {
             }
             SubscriptionCause::NotRefreshed(tables) => {
                 let text = format!(
-                    "{publisher} publishes {}, and the subscription hasn't been refreshed since. It discards these changes \
-                     without an error. Once {name} has each such table, and that is empty, ALTER SUBSCRIPTION … REFRESH \
-                     PUBLICATION copies the rows.",
+                    "{publisher} publishes {}, but the subscription hasn't been refreshed since. It is discarding \
+                     these changes without an error. Once each of those tables exists on {name} and is empty, ALTER \
+                     SUBSCRIPTION … REFRESH PUBLICATION copies the rows.",
                     tables.describe()
                 );
                 with_tables(explained("subscription-not-refreshed", text))
@@ -286,15 +287,16 @@ impl<'a> Model<'a> {
             }
             SubscriptionCause::PublicationEmpty => {
                 let text = format!(
-                    "Its publications on {publisher} contain no table. Add the tables with ALTER PUBLICATION … ADD TABLE, and \
-                     then refresh the subscription. That copies all their rows, so each table must exist on {name}, and be empty. \
-                     Before you empty one, save the rows that only {name} has."
+                    "Its publications on {publisher} contain no tables. Add the tables with ALTER PUBLICATION … ADD \
+                     TABLE, and then refresh the subscription. That copies all their rows, so each table must exist on \
+                     {name}, and be empty. Before you empty one, save the rows that only {name} has."
                 );
                 with_tables(explained("publication-empty", text))
             }
             SubscriptionCause::Unreadable(why) => {
-                let text = "Its worker runs, but the lab can't read the catalogs at both ends. So it wouldn't notice a missing \
-                            table, or a worker that is stuck. Write a row on the publisher, and see whether it arrives.";
+                let text = "Its worker is running, but the lab can't read the catalogs at both ends. So it wouldn't \
+                            notice a missing table, or a worker that is stuck. Write a row on the publisher, and see \
+                            whether it arrives.";
                 Diagnosis {
                     evidence: vec![why.to_owned()],
                     ..explained("catalogs-unreadable", text)
@@ -339,8 +341,9 @@ impl<'a> Model<'a> {
         };
 
         let text = format!(
-            "`diff {one} {other}` found that at {}, after all changes had arrived. Replication doesn't repair it, and reports \
-             no error. Choosing one side's rows discards the other's. This stays until a new `diff` finds no difference.",
+            "`diff {one} {other}` found the difference at {}, after all changes had arrived. Replication doesn't \
+             repair it, and reports no error. Choosing one side's rows discards the other's. This problem stays listed \
+             until a new `diff` finds no difference.",
             self.shared.compared_at.format_elapsed()
         );
         let count_rows = r#"psql -c "SELECT count(*), sum(hashtext(t::text)) FROM replab.items t""#;
@@ -362,9 +365,9 @@ pub(in crate::diagnosis) fn explain_unknown_cause(symptom: Symptom) -> Diagnosis
         "Its worker applies one transaction after another, so a large one holds back all later ones. Without an index on the \
          replica identity, it reads the whole table for each updated or deleted row."
     } else if symptom == Symptom::CannotApply {
-        "pg_stat_subscription_stats counts new errors, and the lab has found no line in the log that belongs to them."
+        "pg_stat_subscription_stats shows new errors, but the lab hasn't found a matching line in the log."
     } else {
-        "No worker has logged an error, and none waits for anything that the lab knows."
+        "No worker has logged an error, and none is waiting for anything that the lab recognises."
     };
     explained(UNKNOWN, text)
 }

@@ -559,12 +559,12 @@ fn patroni_labels(span: &LaneSpan) -> Vec<String> {
     let labels: &[&str] = match span.state {
         LaneState::Renewed => &[&format!("renewed by {holder}"), "renewed", holder],
         LaneState::RunningOut => &[
-            &format!("Patroni on {holder} doesn't renew it"),
+            &format!("Patroni on {holder} isn't renewing it"),
             "not renewed",
             "ending",
         ],
         LaneState::NoLeader => &["no leader", "none"],
-        LaneState::Quorum => &["all members run", "OK"],
+        LaneState::Quorum => &["all members up", "OK"],
         LaneState::Degraded => &["2 of 3: still a quorum", "2 of 3"],
         LaneState::NoQuorum => &["no quorum"],
         _ => &[],

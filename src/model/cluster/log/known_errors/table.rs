@@ -116,8 +116,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "no-wal-source",
         notices: &["specified neither "],
         may_pass: true,
-        explanation: "{node} has neither a primary_conninfo nor a restore_command, so it gets no WAL. pg_rewind and pg_basebackup copy \
-            their source's settings, and write a primary_conninfo only with -R. Set one, check primary_slot_name, and reload.",
+        explanation: "{node} has neither a primary_conninfo nor a restore_command, so it isn't getting any WAL. \
+            pg_rewind and pg_basebackup copy their source's settings, and write a primary_conninfo only with -R. Set \
+            one, check primary_slot_name, and reload.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "grep -cH ^primary_conninfo $PGDATA/postgresql*.conf; postgres -C primary_slot_name")],
         ..STREAMING
@@ -125,7 +126,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-no-entry",
         patterns: &[r#"no pg_hba.conf entry for replication connection from host "{host}", user "{user}""#],
-        explanation: "No line in the pg_hba.conf of {upstream} admits {user} for replication. The database `all` doesn't include replication.",
+        explanation: "No line in {upstream}'s pg_hba.conf allows {user} to connect for replication. In the database \
+            column, `all` doesn't include replication.",
         remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
@@ -136,7 +138,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-reject",
         patterns: &["pg_hba.conf rejects replication connection"],
-        explanation: "A `reject` line in the pg_hba.conf of {upstream} matches first. Later lines don't count.",
+        explanation: "A `reject` line in {upstream}'s pg_hba.conf matches first. Later lines are ignored.",
         remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
@@ -147,8 +149,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "password-changed",
         patterns: &[r#"password authentication failed for user "replab_repl"{_}password retrieved from file"#],
-        explanation: "The password of replab_repl on {upstream} is no longer the one in the password file of {node}. If the role's password \
-            was changed, put the new one into that file on every standby. Otherwise correct the file on {node}.",
+        explanation: "The password for replab_repl on {upstream} no longer matches the one in {node}'s password file. \
+            If the role's password was changed, put the new one into that file on every standby. Otherwise correct the \
+            file on {node}.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "cut -d: -f1-4 ~/.pgpass")],
         ..STREAMING
@@ -156,8 +159,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "wrong-password",
         patterns: &[r#"password authentication failed for user "{user}""#],
-        explanation: "{upstream} has another password for {user}, or no such role. {node} takes its password from primary_conninfo, else from \
-            its password file. If the role's password was changed, put the new one there.",
+        explanation: "{upstream} has a different password for {user}, or no such role. {node} takes its password from \
+            primary_conninfo, or else from its password file. If the role's password was changed, put the new one \
+            there.",
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
@@ -166,7 +170,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-password",
         patterns: &["no password supplied"],
-        explanation: "{upstream} asks for a password, and {node} has none for this user. A password file is ignored unless its mode is 0600.",
+        explanation: "{upstream} is asking for a password, and {node} has none for this user. A password file is \
+            ignored unless its mode is 0600.",
         remedy: Remedy::Repoint,
         commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
         inspect: Some("ls -lA ~ | grep pgpass || echo no password file"),
@@ -176,8 +181,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "target-session-attrs",
         patterns: &["failed: session is read-only", "failed: server is in hot standby mode", "failed: session is not read-only", "failed: server is not in hot standby mode"],
-        explanation: "The primary_conninfo of {node} has target_session_attrs, and {upstream} isn't the kind of server that it asks for. \
-            In a cascade the upstream is a standby, so it is never writable. Remove that option, or list a server that meets it.",
+        explanation: "{node}'s primary_conninfo sets target_session_attrs, and {upstream} isn't the kind of server \
+            that it asks for. In a cascade the upstream is a standby, so it is never writable. Remove that option, or \
+            list a server that matches it.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -Atc "SHOW primary_conninfo" | grep -oE "target_session_attrs[ =']*[a-z-]+""#)],
         ..STREAMING
@@ -185,22 +191,23 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-replication-attribute",
         patterns: &["replication role to start walsender", "permission denied to start WAL sender"],
-        explanation: "The role that {node} logs in with lacks the attribute REPLICATION.",
+        explanation: "The role that {node} logs in with doesn't have the REPLICATION attribute.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} REPLICATION""#)],
         ..STREAMING
     },
     KnownError {
         name: "no-login-attribute",
         patterns: &[r#"role "{user}" is not permitted to log in"#],
-        explanation: "The role {user} lacks the attribute LOGIN. CREATE USER gives it, and CREATE ROLE doesn't.",
+        explanation: "The role {user} doesn't have the LOGIN attribute. CREATE USER sets it, but CREATE ROLE doesn't.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} LOGIN""#)],
         ..STREAMING
     },
     KnownError {
         name: "no-free-wal-sender",
         patterns: &["number of requested standby connections exceeds"],
-        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one. Raising max_wal_senders needs a \
-            restart, and the standbys come first: one that has a lower value than its upstream stops replaying.",
+        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one. Raising \
+            max_wal_senders needs a restart. Do the standbys first: a standby with a lower value than its upstream \
+            stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
             (UpstreamsStandbys, "echo 'max_wal_senders = {more_senders}' >> $PGDATA/postgresql.auto.conf"),
@@ -214,7 +221,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "connection-refused",
         patterns: &["failed: Connection refused"],
         may_pass: true,
-        explanation: "No server listens at the host and port in the primary_conninfo of {node}.",
+        explanation: "No server is listening on the host and port in {node}'s primary_conninfo.",
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
@@ -223,7 +230,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "unknown-host",
         patterns: &["could not translate host name"],
-        explanation: "The host name in the primary_conninfo of {node} is unknown there.",
+        explanation: "{node} can't resolve the host name in its primary_conninfo.",
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
@@ -232,7 +239,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "conninfo-syntax",
         patterns: &["in connection info string", "invalid connection option"],
-        explanation: "The primary_conninfo of {node} is no connection string. It has the form host=… port=… user=….",
+        explanation: "{node}'s primary_conninfo is not a valid connection string. It should look like host=… port=… \
+            user=….",
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
@@ -241,7 +249,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "ssl-required",
         patterns: &["server does not support SSL"],
-        explanation: "The primary_conninfo of {node} requires TLS by its sslmode, and {upstream} has ssl = off.",
+        explanation: "The sslmode in {node}'s primary_conninfo requires TLS, but {upstream} has ssl = off.",
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
@@ -252,8 +260,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "slot-missing",
         patterns: &[r#"replication slot "{slot}" does not exist"#],
-        explanation: "The primary_slot_name of {node} is {slot}, and {upstream} has no such slot. Slots are not replicated, but pg_basebackup \
-            and pg_rewind copy that setting.",
+        explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
+            but pg_basebackup and pg_rewind copy that setting.",
         commands: &[(Upstream, r#"psql -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#)],
         ..STREAMING
     },
@@ -261,8 +269,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "slot-active",
         patterns: &[r#"replication slot "{slot}" is active for PID"#],
         may_pass: true,
-        explanation: "Another connection uses the slot {slot}. If that is another standby, {node} needs a slot of its own, or none. An earlier \
-            connection of {node} ends after wal_sender_timeout.",
+        explanation: "Another connection is using the slot {slot}. If that is another standby, {node} needs a slot of \
+            its own, or none. If it is an old connection from {node}, it will close after wal_sender_timeout.",
         remedy: Remedy::Repoint,
         commands: &[(Own, r#"psql -c "ALTER SYSTEM SET primary_slot_name = ''" -c "SELECT pg_reload_conf()""#)],
         ..STREAMING
@@ -270,8 +278,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "slot-idle-timeout",
         patterns: &[r#"can no longer access replication slot "{slot}"{_}idle_timeout"#],
-        explanation: "{upstream} has invalidated the slot {slot}, because it was unused for longer than idle_replication_slot_timeout. With \
-            a new slot {node} continues, unless {upstream} has removed its WAL in the meantime.",
+        explanation: "{upstream} has invalidated the slot {slot}, because it was unused for longer than \
+            idle_replication_slot_timeout. With a new slot, {node} can continue, unless {upstream} has removed its WAL \
+            in the meantime.",
         commands: &[(
             Upstream,
             r#"psql -c "SELECT pg_drop_replication_slot('{slot}')" -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#,
@@ -311,8 +320,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "timeline-forked",
         patterns: &["is not in this server's history"],
         notices: &["new timeline "],
-        explanation: "{node} has WAL from after the point at which the timeline of {upstream} forked off. It can't follow without pg_rewind or \
-            a new base backup.",
+        explanation: "{node} has WAL from after the point where {upstream}'s timeline forked off. It can't follow \
+            without pg_rewind or a new base backup.",
         remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
@@ -333,7 +342,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         activity: Activity::Replay,
         notices: &["record with incorrect prev-link", "invalid resource manager ID", "incorrect resource manager data checksum"],
         may_pass: true,
-        explanation: "The WAL that {node} receives doesn't continue its own. That happens after it has run as a primary, or if its files are damaged.",
+        explanation: "The WAL that {node} is receiving doesn't follow on from its own WAL. That happens after it has \
+            run as a primary, or if its files are damaged.",
         remedy: Remedy::Rebuild,
         commands: REBUILD,
         lab_command: REJOIN,
@@ -344,7 +354,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "setting-below-primary",
         patterns: &["DETAIL: {setting} = {_} is a lower setting than on the primary server, where its value was {value}."],
-        explanation: "A standby's {setting} must be at least its primary's. Raise it on the standbys first.",
+        explanation: "A standby's {setting} must be at least as high as its primary's. Raise it on the standbys first.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
         lab_command: Some("raise {node}"),
@@ -360,8 +370,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         lab_command: REJOIN,
         in_a_restore: Some(&KnownError {
             name: "timeline-not-a-child",
-            explanation: "A restore follows the newest timeline in the archive, and that one forked off before the backup of {node}: an \
-                earlier restore may have archived it. With `current`, {node} stays on the backup's timeline.",
+            explanation: "A restore follows the newest timeline in the archive, and that one forked off before \
+                {node}'s backup was taken: an earlier restore may have archived it. With `current`, {node} stays on \
+                the backup's timeline.",
             remedy: Remedy::ChangeSetting,
             commands: &[(Own, r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#), START],
             ..RUNNING
@@ -372,8 +383,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "target-not-reached",
         patterns: &["recovery ended before configured recovery target was reached"],
         quotes_restore_command: true,
-        explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or the archive lacks a segment. Correct the \
-            target. Don't just remove it: {node} would then replay everything, including what the target was meant to avoid.",
+        explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or a segment is \
+            missing from the archive. Correct the target. Don't just remove it: {node} would then replay everything, \
+            including what the target was meant to avoid.",
         remedy: Remedy::Inspect,
         commands: SHOW_TARGETS,
         ..RUNNING
@@ -381,9 +393,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "segment-wrong-size",
         patterns: &[r#"archive file "{file}" has wrong size"#],
-        explanation: "restore_command has returned a file {file} that isn't a whole segment. If the archived file is complete, \
-            correct that command: it cuts the file off, or doesn't unpack it. Otherwise copy the whole segment from a server that still has \
-            it. If you remove the file instead, recovery ends before it, and all later writes are missing.",
+        explanation: "restore_command returned a copy of {file} that isn't a whole segment. If the archived file is \
+            complete, correct that command: it truncates the file or doesn't decompress it. Otherwise copy the whole \
+            segment from a server that still has it. If you remove the file instead, recovery ends before it, and all \
+            later writes are missing.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "ls -l $ARCHIVE/{file}*; postgres -C restore_command")],
         ..RUNNING
@@ -400,8 +413,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "several-targets",
         patterns: &["multiple recovery targets specified"],
-        explanation: "The files of {node} set more than one recovery target, and at most one is allowed. Keep the one that you mean. Without \
-            any, {node} would replay everything, including what a target was meant to avoid.",
+        explanation: "{node}'s configuration files set more than one recovery target, but only one is allowed. Keep \
+            the one you want. Without any, {node} would replay everything, including what a target was meant to avoid.",
         remedy: Remedy::Inspect,
         commands: SHOW_TARGETS,
         ..RUNNING
@@ -409,8 +422,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "shutdown-at-target",
         notices: &["shutdown at recovery target"],
-        explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down there at each start. With \
-            `pause` and hot_standby, it stays at the target and can be read.",
+        explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down \
+            there every time it starts. With `pause` and hot_standby, it stays at the target and can be read.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), TURN_ON_HOT_STANDBY, START],
         ..RUNNING
@@ -418,7 +431,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "target-timeline-missing",
         patterns: &["recovery target timeline {timeline} does not exist"],
-        explanation: "recovery_target_timeline is {timeline}, and neither pg_wal nor the archive has that timeline's history file.",
+        explanation: "recovery_target_timeline is {timeline}, but neither pg_wal nor the archive has that timeline's \
+            history file.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, r#"echo "recovery_target_timeline = 'latest'" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
@@ -436,7 +450,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "restore-command-fails",
         patterns: &[r#"could not restore file "{_}" from archive"#],
         quotes_restore_command: true,
-        explanation: "restore_command wasn't found, couldn't be run or has crashed, and that ends recovery. Correct it, and start {node} again.",
+        explanation: "restore_command wasn't found, couldn't be run or crashed, which aborts recovery. Correct it, and \
+            start {node} again.",
         remedy: Remedy::Inspect,
         commands: &[SHOW_RESTORE_COMMAND],
         ..RUNNING
@@ -444,12 +459,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "recovery-conf",
         patterns: &[r#"using recovery command file "recovery.conf" is not supported"#],
-        explanation: "Since PostgreSQL 12 the settings of recovery.conf belong in postgresql.conf, and an empty file standby.signal makes a standby.",
+        explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf, and an empty \
+            standby.signal file makes the server a standby.",
         commands: &[(Own, "mv $PGDATA/recovery.conf $PGDATA/recovery.conf.old"), (Own, "touch $PGDATA/standby.signal"), START],
         in_a_restore: Some(&KnownError {
             name: "recovery-conf",
-            explanation: "Since PostgreSQL 12 the settings of recovery.conf belong in postgresql.conf. Move them there, above all any recovery \
-                target, and leave out standby_mode. Then create recovery.signal for a restore, or standby.signal for a standby.",
+            explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf. Move them there, \
+                especially any recovery target, and leave out standby_mode. Then create recovery.signal for a restore, \
+                or standby.signal for a standby.",
             remedy: Remedy::Inspect,
             commands: &[(Own, "grep -v conninfo $PGDATA/recovery.conf")],
             ..RUNNING
@@ -481,7 +498,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "unknown-setting",
         patterns: &[r#"unrecognized configuration parameter "{setting}" in file "{file}" line {line}"#],
-        explanation: "This version of PostgreSQL has no setting {setting}. A reload only logs that, and the next start fails.",
+        explanation: "This version of PostgreSQL has no setting called {setting}. A reload only logs the error, but \
+            the next start fails.",
         remedy: Remedy::ChangeSetting,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
@@ -489,7 +507,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "settings-syntax",
         patterns: &[r#"syntax error in file "{file}" line {line},"#],
-        explanation: "Line {line} of the file is not of the form name = value. A value with blanks or signs needs single quotes.",
+        explanation: "Line {line} of the file is not of the form name = value. A value with spaces or special \
+            characters needs single quotes.",
         remedy: Remedy::ChangeSetting,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
@@ -497,7 +516,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "invalid-setting",
         patterns: &[r#"parameter "{setting}"{_}configuration file "{file}" contains errors"#],
-        explanation: "The value of {setting} is invalid. A reload only logs that, and the next start fails.",
+        explanation: "The value of {setting} is invalid. A reload only logs the error, but the next start fails.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, "sed -i.bak '/^{setting}[ =]/s/^/#/' {file}"), START],
         ..RUNNING
@@ -505,7 +524,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-syntax",
         patterns: &[r#"line {line} of configuration file "{file}"{_}could not load"#],
-        explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs that and keeps the old lines, and the next start fails.",
+        explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs the error and keeps the old rules, but \
+            the next start fails.",
         remedy: Remedy::ChangeHba,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
@@ -513,7 +533,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "wal-level-too-low",
         patterns: &["> 0) requires", "WAL archival cannot be enabled when", r#"" exists, but "#],
-        explanation: "wal_level is too low for the WAL senders, the archiving or a slot of {node}.",
+        explanation: "wal_level on {node} is too low for its WAL senders, for archiving or for one of its slots.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, "echo 'wal_level = logical' >> $PGDATA/postgresql.auto.conf"), START],
         ..RUNNING
@@ -539,14 +559,16 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "data-directory-permissions",
         patterns: &["has invalid permissions"],
-        explanation: "Other users have access to the data directory of {node}. PostgreSQL accepts only the modes 0700 and 0750.",
+        explanation: "Other users have access to {node}'s data directory. PostgreSQL accepts only the modes 0700 and \
+            0750.",
         commands: &[(Own, "chmod 700 $PGDATA"), START],
         ..RUNNING
     },
     KnownError {
         name: "port-in-use",
         patterns: &["could not bind {_}Address already in use"],
-        explanation: "Another program listens on the port of {node}, most often another PostgreSQL. Find it, and stop it.",
+        explanation: "Another program is listening on {node}'s port, most likely another PostgreSQL server. Find it \
+            and stop it.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
         ..RUNNING
@@ -554,21 +576,24 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "lock-file-damaged",
         patterns: &[r#"lock file "postmaster.pid" is empty"#, "bogus data in lock file"],
-        explanation: "postmaster.pid is empty or damaged, as after a crash of the machine. Remove it only if no server runs in that directory.",
+        explanation: "postmaster.pid is empty or damaged, which can happen when the machine crashes. Remove it only if \
+            no server is running in that directory.",
         commands: &[(Own, "rm $PGDATA/postmaster.pid"), START],
         ..RUNNING
     },
     KnownError {
         name: "lock-file-removed",
         notices: &["performing immediate shutdown because data directory lock file is invalid"],
-        explanation: "postmaster.pid was removed or replaced while the server ran. PostgreSQL notices that within a minute, and shuts down.",
+        explanation: "postmaster.pid was removed or replaced while the server was running. PostgreSQL notices that \
+            within a minute, and shuts down.",
         commands: &[START],
         ..RUNNING
     },
     KnownError {
         name: "other-version",
         patterns: &["database files are incompatible with server"],
-        explanation: "The data directory of {node} is of another major version than its programs. A standby needs its primary's major version.",
+        explanation: "{node}'s data directory and its binaries are from different major versions. A standby must run \
+            the same major version as its primary.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "cat $PGDATA/PG_VERSION; postgres --version")],
         ..RUNNING
@@ -587,8 +612,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "still-recovering",
         patterns: &["the database system is starting up", "the database system is not yet accepting connections"],
         may_pass: true,
-        explanation: "{node} accepts connections once recovery has reached a consistent state. It has much WAL to replay, or waits for \
-            WAL. A restore_command that hangs logs nothing, and has no timeout.",
+        explanation: "{node} will accept connections once recovery has reached a consistent state. It either has a lot \
+            of WAL to replay or is waiting for WAL. A restore_command that hangs logs nothing, and has no timeout.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
         ..SERVING
@@ -596,7 +621,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-no-entry-for-clients",
         patterns: &["no pg_hba.conf entry for host"],
-        explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
+        explanation: "No line in {node}'s pg_hba.conf allows the lab or its clients to connect.",
         remedy: Remedy::ChangeHba,
         commands: &[(Own, "echo 'local all all scram-sha-256' >> $PGDATA/pg_hba.conf"),
             (Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
@@ -647,8 +672,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "cancelled-by-replay",
         patterns: &["due to conflict with recovery"],
-        explanation: "A session on {node} was in the way of replay, which waits at most max_standby_streaming_delay. Retry the query, or \
-            raise that delay, which lets {node} fall behind.",
+        explanation: "A session on {node} was blocking replay, which waits at most max_standby_streaming_delay. Retry \
+            the query, or raise that delay, which lets {node} fall behind.",
         commands: SHOW_CONFLICTS,
         ..QUERYING
     },
@@ -656,24 +681,26 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "no-replica-identity",
         sqlstate: Some("55000"),
         patterns: &[r#"table "{table}" because it does not have a replica identity"#],
-        explanation: "{table} is published, and has no key by which a subscriber could find a row, so {node} refuses UPDATE and DELETE. \
-            Give it a primary key, on the subscribers first, or use REPLICA IDENTITY USING INDEX or FULL.",
+        explanation: "{table} is published but has no key that a subscriber could use to find a row, so {node} refuses \
+            UPDATE and DELETE. Give it a primary key, on the subscribers first, or use REPLICA IDENTITY USING INDEX or \
+            FULL.",
         ..QUERYING
     },
     KnownError {
         name: "identity-not-published",
         sqlstate: Some("42P10"),
         patterns: &[r#"cannot update table "{table}""#, r#"cannot delete from table "{table}""#],
-        explanation: "A publication doesn't fit the replica identity of {table}, so {node} refuses UPDATE and DELETE. A row filter may use \
-            only the identity's columns, and a column list must include them all. Change the identity or the publication.",
+        explanation: "A publication doesn't match the replica identity of {table}, so {node} refuses UPDATE and \
+            DELETE. A row filter may use only the identity's columns, and a column list must include them all. Change \
+            the identity or the publication.",
         ..QUERYING
     },
     KnownError {
         name: "wal-level-not-logical",
         sqlstate: Some("55000"),
         patterns: &["logical decoding {_}requires {_}wal_level", "replication slots can only be used if {_}wal_level"],
-        explanation: "The wal_level of {node} is too low for the slot that a client asked for. A subscriber needs `logical`, and that \
-            setting takes effect only after a restart.",
+        explanation: "{node}'s wal_level is too low for the slot that a client asked for. A subscriber needs \
+            `logical`, and that setting takes effect only after a restart.",
         commands: &[(Own, r#"psql -c "SELECT setting, pending_restart FROM pg_settings WHERE name = 'wal_level'""#)],
         ..QUERYING
     },
@@ -681,8 +708,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: DUPLICATE_KEY_ON_SUBSCRIBER,
         sqlstate: Some("23505"),
         patterns: &["duplicate key value violates"],
-        explanation: "A client's row has a key that exists already, and {node} has received rows by logical replication. That doesn't \
-            advance sequences. If the key comes from one, compare its last_value with the highest key, and raise it with setval().",
+        explanation: "A client's row has a key that already exists, and {node} has received rows by logical \
+            replication, which doesn't advance sequences. If the key comes from a sequence, compare its last_value \
+            with the highest key, and raise it with setval().",
         commands: &[(Own, r#"psql -c "SELECT schemaname, sequencename, last_value FROM pg_sequences""#)],
         ..QUERYING
     },
@@ -691,8 +719,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "archiver-ends",
         patterns: &["FATAL: archive command "],
-        explanation: "archive_command isn't found, can't be run or has crashed. That ends the archiver, and pg_stat_archiver counts no \
-            failure. {node} keeps its WAL, and starts a new archiver within about a minute.",
+        explanation: "archive_command wasn't found, couldn't be run or crashed. That makes the archiver exit, and \
+            pg_stat_archiver doesn't count it as a failure. {node} keeps its WAL, and starts a new archiver within \
+            about a minute.",
         remedy: Remedy::ChangeSetting,
         commands: SET_ARCHIVE_COMMAND,
         ..ARCHIVING
@@ -700,9 +729,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "archive-command-fails",
         notices: &["archive command failed with exit code", "archive command was terminated"],
-        explanation: "archive_command fails, so {node} keeps the segment and all later ones in pg_wal, and tries again each minute. The \
-            command's own output says why: its directory may be missing, full or not writable. If the archive has another file of that name, a \
-            second cluster archives into the same directory.",
+        explanation: "archive_command is failing, so {node} is keeping the segment and all later ones in pg_wal and \
+            retrying every minute. The command's own output says why: its directory may be missing, full or not \
+            writable. If the archive has a different file with that name, a second cluster is archiving into the same \
+            directory.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -c "SHOW archive_command" -c "SELECT last_failed_wal, last_failed_time FROM pg_stat_archiver""#)],
         ..ARCHIVING
@@ -710,7 +740,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "archive-command-missing",
         notices: &["archive_mode enabled, yet", r#""archive_mode" enabled, yet"#],
-        explanation: "archive_mode is on and archive_command is empty, so {node} keeps all its WAL until there is a command.",
+        explanation: "archive_mode is on but archive_command is empty, so {node} will keep all its WAL until you set a \
+            command.",
         remedy: Remedy::ChangeSetting,
         commands: SET_ARCHIVE_COMMAND,
         ..ARCHIVING
@@ -721,9 +752,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "column-missing",
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" is missing replicated column{_}"{column}""#],
-        explanation: "{table} has a column {column} on {upstream} and not on {node}: logical replication doesn't carry DDL. Run the same \
-            migration on {node}, with its default, and the worker continues. A bare ADD COLUMN would leave the older rows empty, also after \
-            a RENAME. A default such as now() gives them other values than on {upstream}, so compare the rows afterwards.",
+        explanation: "{table} has a column {column} on {upstream} but not on {node}: logical replication doesn't carry \
+            DDL. Run the same migration on {node}, with its default, and the worker will continue. A bare ADD COLUMN \
+            would leave the older rows empty, even after a RENAME. A default such as now() gives them different values \
+            from those on {upstream}, so compare the rows afterwards.",
         remedy: Remedy::Inspect,
         commands: SHOW_BOTH_TABLES,
         ..APPLY
@@ -732,7 +764,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "table-missing",
         sqlstate: Some("55000"),
         patterns: &[r#"logical replication target relation "{table}" does not exist"#],
-        explanation: "{upstream} publishes {table}, and {node} has no such table: logical replication doesn't carry DDL.",
+        explanation: "{upstream} publishes {table}, but {node} has no such table: logical replication doesn't carry \
+            DDL.",
         commands: &[
             GRANT_SELECT,
             (Own, "pg_dump -h ${SOURCE}_HOST -p ${SOURCE}_PORT -s -O -t {table} {source_database} | psql -d {database}"),
@@ -743,7 +776,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "copy-not-permitted",
         patterns: &[r#"could not start initial contents copy for table "{table}": ERROR:  permission denied for table"#],
-        explanation: "The subscription first copies {table}, and the role that it logs in with may not read that table on {upstream}.",
+        explanation: "The subscription has to copy {table} first, but the role that it logs in with isn't allowed to \
+            read that table on {upstream}.",
         commands: &[GRANT_SELECT],
         ..APPLY
     },
@@ -760,9 +794,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "publisher-is-standby",
         patterns: &["logical decoding cannot be used while in recovery"],
-        explanation: "{upstream} is a standby now, and its slots didn't move to the new primary. Point the subscription there, with ALTER \
-            SUBSCRIPTION … CONNECTION. A new slot there starts now, so the changes in between never reach {node}. To get them, empty the \
-            tables and subscribe again.",
+        explanation: "{upstream} is a standby now, and its slots didn't move to the new primary. Point the \
+            subscription there, with ALTER SUBSCRIPTION … CONNECTION. A new slot there would start from the current \
+            position, so the changes in between would never reach {node}. To get them, empty the tables and subscribe \
+            again.",
         remedy: Remedy::Inspect,
         commands: SHOW_LOGICAL_SLOTS,
         ..APPLY
@@ -771,7 +806,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "replica-identity-missing",
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" has neither REPLICA IDENTITY index nor PRIMARY KEY"#],
-        explanation: "{table} has no key on {node} by which to find the row of an UPDATE or a DELETE. Give it the key that it has on {upstream}.",
+        explanation: "{table} has no key on {node} to identify the row for an UPDATE or a DELETE. Give it the key that \
+            it has on {upstream}.",
         remedy: Remedy::Inspect,
         commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
         ..APPLY
@@ -780,9 +816,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "replica-identity-differs",
         sqlstate: Some("55000"),
         patterns: &[r#"did not send replica identity column expected by the logical replication target relation "{table}""#],
-        explanation: "{node} finds the rows of {table} by a column that isn't part of the replica identity on {upstream}. With \
-            publish_via_partition_root, the identity of the partitioned table counts there, not that of its partitions. The change is \
-            already in the WAL as it is, so give the table on {node} an identity that has only the columns that were sent.",
+        explanation: "{node} finds the rows of {table} by a column that isn't part of the replica identity on \
+            {upstream}. With publish_via_partition_root, the publisher uses the partitioned table's identity, not each \
+            partition's. The change is already in the WAL in that form, so give the table on {node} an identity that \
+            has only the columns that were sent.",
         remedy: Remedy::Inspect,
         commands: SHOW_BOTH_TABLES,
         ..APPLY
@@ -791,9 +828,11 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "duplicate-key-in-copy",
         sqlstate: Some("23505"),
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
-        explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
-            to skip. Save the rows that only {node} has. Then begin a transaction there with SET LOCAL session_replication_role = replica, so that no foreign key \
-            refuses or cascades, and DELETE the rows of that table. The copy then starts again. If the table is empty, look for a unique index on it that {upstream} lacks.",
+        explanation: "The subscription copies all rows of {table} first, but one of their keys already exists on \
+            {node}. There is no transaction to skip. Save the rows that only {node} has. Then begin a transaction \
+            there with SET LOCAL session_replication_role = replica, so that no foreign key blocks or cascades the \
+            delete, and DELETE the rows of that table. The copy then starts again. If the table is empty, look for a \
+            unique index on it that {upstream} doesn't have.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
@@ -801,9 +840,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "duplicate-key",
         sqlstate: Some("23505"),
-        explanation: "{node} has a row of its own with the key of a row from {upstream}. Give that row another key, or save and delete \
-            it: the worker then continues, and nothing else is lost. ALTER SUBSCRIPTION … SKIP, with the LSN from the CONTEXT line, instead \
-            discards all changes of that transaction on {node}.",
+        explanation: "{node} has a row of its own with the same key as a row from {upstream}. Give that row a \
+            different key, or save and delete it: the worker then continues, and nothing else is lost. ALTER \
+            SUBSCRIPTION … SKIP, with the LSN from the CONTEXT line, instead discards all changes in that transaction \
+            on {node}.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -d {database} -x -c "SELECT * FROM pg_stat_subscription_stats""#)],
         ..APPLY
@@ -812,8 +852,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "not-null-violation",
         sqlstate: Some("23502"),
         patterns: &[r#"null value in column "{column}"{_}target relation "{table}""#],
-        explanation: "{column} is NOT NULL on {node}, and a row from {upstream} has no value for it. If only {node} has that column, \
-            give it a default. If {upstream} allows NULL in it, {node} must allow that too.",
+        explanation: "{column} is NOT NULL on {node}, but a row from {upstream} has no value for it. If only {node} \
+            has that column, give it a default. If {upstream} allows NULL in it, {node} must allow that too.",
         remedy: Remedy::Inspect,
         commands: SHOW_BOTH_TABLES,
         ..APPLY
@@ -822,8 +862,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "check-violation",
         sqlstate: Some("23514"),
         patterns: &[r#"violates check constraint "{constraint}"{_}target relation "{table}""#],
-        explanation: "A row from {upstream} violates the constraint {constraint}, which {table} has on {node}. If it was changed on \
-            {upstream}, make the same change on {node}. Correcting the row there doesn't help, because its first version is applied first.",
+        explanation: "A row from {upstream} violates {table}'s constraint {constraint} on {node}. If it was changed on \
+            {upstream}, make the same change on {node}. Correcting the row on the publisher doesn't help, because its \
+            first version is applied first.",
         remedy: Remedy::Inspect,
         commands: SHOW_BOTH_TABLES,
         ..APPLY
@@ -831,8 +872,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "function-search-path",
         patterns: &["does not exist{_}CONTEXT: {_}PL/pgSQL function {function} line"],
-        explanation: "{function} runs on {node} for each arriving row, and can't find something. A subscription's workers have an empty \
-            search_path. So if that object exists, name it with its schema, or use ALTER FUNCTION … SET search_path.",
+        explanation: "{function} runs on {node} for each incoming row, and can't find an object that it uses. A \
+            subscription's workers have an empty search_path. So if that object exists, qualify it with its schema, or \
+            use ALTER FUNCTION … SET search_path.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r#"psql -d {database} -c "SELECT tgrelid::regclass, tgfoid::regproc FROM pg_trigger WHERE tgenabled IN ('A', 'R')""#)],
         ..APPLY
@@ -840,8 +882,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-free-worker",
         notices: &["out of background worker slots", "out of logical replication worker slots"],
-        explanation: "Each subscription needs a worker, and each table that is being copied another one. {node} has none left. Raising the \
-            limits needs a restart, and its standbys come first: one with a lower max_worker_processes stops replaying.",
+        explanation: "Each subscription needs a worker, and so does each table that is being copied. {node} has none \
+            left. Raising the limits needs a restart. Do its standbys first: a standby with a lower \
+            max_worker_processes stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
             (OwnStandbys, "echo 'max_worker_processes = {more_workers}' >> $PGDATA/postgresql.auto.conf"),
@@ -854,9 +897,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "logical-slot-missing",
         patterns: &[r#"replication slot "{slot}" does not exist"#],
-        explanation: "{upstream} has no slot {slot}: it was dropped, or stayed behind in a failover. A new slot would start now, so the \
-            changes in between would never reach {node}. To get them, save the rows that only {node} has, empty its tables, and subscribe \
-            again.",
+        explanation: "{upstream} has no slot {slot}: it was dropped, or was left behind in a failover. A new slot \
+            would start from the current position, so the changes in between would never reach {node}. To get them, \
+            save the rows that only {node} has, empty its tables, and subscribe again.",
         remedy: Remedy::Inspect,
         commands: SHOW_LOGICAL_SLOTS,
         ..APPLY
@@ -865,8 +908,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "publisher-unreachable",
         patterns: &["could not connect to the publisher"],
         may_pass: true,
-        explanation: "The worker can't log in at {upstream}, and the end of the error says why. ALTER SUBSCRIPTION … CONNECTION changes its \
-            address and its password. In pg_hba.conf it needs a line for its database, like any client, and not for `replication`.",
+        explanation: "The worker can't log in to {upstream}. The end of the error says why. ALTER SUBSCRIPTION … \
+            CONNECTION changes its address and its password. In pg_hba.conf it needs a line for its database, like any \
+            client, and not for `replication`.",
         remedy: Remedy::Inspect,
         commands: &[(Upstream, r#"psql -c "SELECT type, database, user_name, address, auth_method FROM pg_hba_file_rules""#)],
         ..APPLY
