@@ -118,7 +118,7 @@ fn survives_failover(backend: Backend) {
     let printed = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!(ended.status.code(), Some(2), "as pgbench itself ends: {printed}");
     assert!(
-        printed.contains("meanwhile in the lab") && printed.contains("p is killed"),
+        printed.contains("meanwhile in the lab") && printed.contains("p was killed"),
         "{printed}"
     );
 

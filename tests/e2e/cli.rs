@@ -183,7 +183,7 @@ fn faults_are_healed_before_the_verdict() {
     let summary = [
         "is cut, silently",
         "  heal\n",
-        "every link works again",
+        "every link is working again",
         "  verify\n",
         "No guarantee was broken",
     ];

@@ -93,10 +93,10 @@ while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
 
     for (command, seen) in [
         ("freeze s1", "s1 is frozen"),
-        ("thaw s1", "s1 is thawed and running again"),
+        ("thaw s1", "s1 was thawed and is running again"),
         ("cut p s2", "the link between p and s2 is cut"),
-        ("heal", "every link works again"),
-        ("kill p", "p is killed"),
+        ("heal", "every link is working again"),
+        ("kill p", "p was killed"),
         ("promote s1", "s1 is a primary on timeline 2"),
     ] {
         terminal.command(command);

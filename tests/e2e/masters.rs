@@ -42,7 +42,7 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
 
     // A primary dies: its standby takes over, and b receives its writes.
     terminal.command("kill a");
-    until_read(&terminal, "a is killed");
+    until_read(&terminal, "a was killed");
     terminal.command("failover in a");
     until_read(&terminal, "a1 is the primary of a now, and the subscriptions use a1");
     leave(&env, &mut terminal);

@@ -297,7 +297,7 @@ fn the_mouse_and_the_clipboard() {
     }
 
     terminal.command("sync first 1 (s1)");
-    terminal.until_text("the rule is in force");
+    terminal.until_text("the rule is in effect");
     terminal.keys("y");
     terminal.until_copied("ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'");
     leave(&env, &mut terminal);

@@ -232,18 +232,18 @@ fn violated_guarantee_and_failed_startup_fail_in_junit() {
 #[lab_test]
 fn aborted_run_is_reported_as_aborted() {
     let mut model = crate::support::models::promoted();
-    model.groups[0].foreign_node = Some("p is another cluster now".into());
+    model.groups[0].foreign_node = Some("p is a different cluster now".into());
     let page = text(ReportFormat::Junit, &model);
     let document = parsed(&page);
     let error = document.descendants().find(|n| n.has_tag_name("error")).unwrap();
     assert_eq!(
         (attribute(error, "message"), attribute(error, "type")),
-        ("p is another cluster now", "run")
+        ("p is a different cluster now", "run")
     );
 
     for form in [ReportFormat::Markdown, ReportFormat::Html] {
         assert!(
-            text(form, &model).contains("the run was aborted: p is another cluster now"),
+            text(form, &model).contains("the run was aborted: p is a different cluster now"),
             "{form:?}"
         );
     }

@@ -343,7 +343,7 @@ fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {
         .unwrap();
     let journal = text(&replay.stdout);
     assert!(
-        journal.contains("s1 is killed") && !journal.contains("stty"),
+        journal.contains("s1 was killed") && !journal.contains("stty"),
         "{journal}"
     );
 }

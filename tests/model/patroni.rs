@@ -115,7 +115,7 @@ fn switchover_is_refused_while_etcd_does_not_answer() {
     let mut lab = healthy_lab();
     observe(&mut lab, PatroniObservation::Keys(Err("timeout".to_owned())));
     let why = refusal(&lab, "switchover s1").unwrap();
-    assert!(why.contains("etcd doesn't answer"), "{why}");
+    assert!(why.contains("etcd isn't responding"), "{why}");
 
     observe_lease(&mut lab, Some(("p", 19)));
     assert_eq!(refusal(&lab, "switchover s1"), None);

@@ -201,58 +201,58 @@ fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
 fn the_last_required_reply_releases_the_commit() {
     use CommitLevel::{Local, Off, On, RemoteApply, RemoteWrite};
     let cases = [
-        ("", On, ["async"; 3], 450, "waited for its own disk, and for no standby"),
+        ("", On, ["async"; 3], 450, "waited for its own disk, but not for a standby"),
         (
             "FIRST 1 (s1)",
             Off,
             ["sync", "async", "async"],
             50,
-            "waited for nothing",
+            "didn't wait at all",
         ),
         (
             "FIRST 1 (s1)",
             Local,
             ["sync", "async", "async"],
             450,
-            "and for no standby",
+            "but not for a standby",
         ),
         (
             "FIRST 1 (s1)",
             RemoteWrite,
             ["sync", "async", "async"],
             62_000,
-            "\"written\" of s1",
+            "s1's \"written\" reply",
         ),
         (
             "FIRST 1 (s1)",
             On,
             ["sync", "async", "async"],
             62_000,
-            "\"flushed\" of s1",
+            "s1's \"flushed\" reply",
         ),
         (
             "FIRST 1 (s1)",
             RemoteApply,
             ["sync", "async", "async"],
             62_000,
-            "\"replayed\" of s1",
+            "s1's \"replayed\" reply",
         ),
         (
             "FIRST 2 (s2, s3, s1)",
             On,
             ["potential", "sync", "sync"],
             62_000,
-            "\"flushed\" of s3",
+            "s3's \"flushed\" reply",
         ),
         (
             "ANY 1 (s1, s3)",
             On,
             ["quorum", "async", "quorum"],
             62_000,
-            "\"flushed\" of s3",
+            "s3's \"flushed\" reply",
         ),
-        ("ANY 2 (*)", On, ["quorum"; 3], 62_000, "\"flushed\" of s3"),
-        ("ANY 3 (*)", On, ["quorum"; 3], 62_000, "\"flushed\" of s1"),
+        ("ANY 2 (*)", On, ["quorum"; 3], 62_000, "s3's \"flushed\" reply"),
+        ("ANY 3 (*)", On, ["quorum"; 3], 62_000, "s1's \"flushed\" reply"),
         // A connection that is no standby of the lab has confirmed it.
         (
             "ANY 1 (s1, other)",
@@ -278,13 +278,13 @@ fn the_last_required_reply_releases_the_commit() {
 #[test]
 fn a_blocked_commit_names_the_missing_replies() {
     let cases = [
-        ("FIRST 1 (s1)", ["", "async", ""], "the reply \"flushed\" of s1."),
+        ("FIRST 1 (s1)", ["", "async", ""], "the \"flushed\" reply from s1."),
         (
             "FIRST 2 (s1, s2, s3)",
             ["", "sync", ""],
-            "1 more reply \"flushed\", of s1 or s3.",
+            "1 more \"flushed\" reply, from s1 or s3.",
         ),
-        ("ANY 3 (*)", ["", "quorum", ""], "the replies \"flushed\" of s1 and s3."),
+        ("ANY 3 (*)", ["", "quorum", ""], "the \"flushed\" replies from s1 and s3."),
         (
             "FIRST 1 (s9)",
             ["async"; 3],
@@ -300,7 +300,7 @@ fn a_blocked_commit_names_the_missing_replies() {
         );
         assert_eq!(
             trace.summary(trace.reported_at.plus_ms(7_000)),
-            format!("The commit has waited 7.0 s for {expected}")
+            format!("The commit has been waiting 7.0 s for {expected}")
         );
     }
 }

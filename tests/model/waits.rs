@@ -439,12 +439,12 @@ fn standbys_follow_where_there_are_any() {
             .first_group()
             .describe_rule()
             .text
-            .contains("Standbys follow later")
+            .contains("Standbys catch up later")
     );
     lab.observe("p", primary_with_rule(""));
     let words = lab.model.first_group().describe_rule().text;
     assert!(
-        words.contains("No standby is connected") && !words.contains("follow"),
+        words.contains("No standby is connected") && !words.contains("catch up"),
         "{words}"
     );
 }
@@ -458,7 +458,7 @@ fn rule_status_names_its_server() {
     assert_eq!(lab.last_kind(), result_of("sync off"));
     let words = lab.model.first_group().describe_rule().text;
     assert!(
-        words.starts_with("A commit returns when p has flushed it. Standbys follow later. If p dies and"),
+        words.starts_with("A commit returns when p has flushed it. Standbys catch up later. If p dies and"),
         "{words}"
     );
     lab.command("cancel");
@@ -472,7 +472,7 @@ fn rule_status_names_its_server() {
 
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
-    let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
+    let words = "p is frozen: connections stay open, and nothing can commit until p is thawed or the clients go to another server";
     assert!(
         lab.model.first_group().describe_rule().text.starts_with(words),
         "{}",
@@ -545,7 +545,7 @@ fn writes_that_wait_for_a_server_name_it() {
 fn commits_of_a_frozen_primary_may_continue_elsewhere() {
     let mut lab = Lab::live(2);
     lab.command_ok("freeze p");
-    let words = "p is frozen: connections stay open, and no commit returns until p is thawed or a standby is promoted.";
+    let words = "p is frozen: connections stay open, and nothing can commit until p is thawed or a standby is promoted.";
     assert_eq!(lab.model.first_group().describe_rule().text, words);
 }
 

@@ -451,7 +451,7 @@ async fn reinitialised_data_directory_ends_the_run() {
     assert!(
         report
             .error
-            .is_some_and(|why| why.starts_with("p is another cluster now"))
+            .is_some_and(|why| why.starts_with("p is a different cluster now"))
     );
     assert_eq!(harness.run_to_end().await, replab::cli::exit::ENGINE);
 }

@@ -232,7 +232,7 @@ async fn an_election_waits_for_enough_answers(mut harness: Harness) {
     assert_refused(
         &mut harness,
         "failover",
-        "no standby answers, so failover is impossible",
+        "no standby is responding, so failover is impossible",
     )
     .await;
     harness.close().await;

@@ -201,7 +201,7 @@ async fn unreachable_targets_leave_no_node(mut harness: Harness) {
 
     assert_refused(&mut harness, "restore r to 2200-01-01 00:00", "in the future").await;
     assert_refused(&mut harness, "restore r before drop", "drop").await;
-    assert_refused(&mut harness, "restore r timeline 7", "no history file of timeline 7").await;
+    assert_refused(&mut harness, "restore r timeline 7", "no history file for timeline 7").await;
     write(&mut harness, 5).await;
     harness.command("archive switch").await;
     write(&mut harness, 6).await;

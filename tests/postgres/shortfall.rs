@@ -138,7 +138,7 @@ async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
             .try_command("raise s1")
             .await
             .unwrap_err()
-            .contains("no setting of s1 is known to be too low")
+            .contains("no setting on s1 is known to be too low")
     );
 
     // Resumed outside the lab it goes down.

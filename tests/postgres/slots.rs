@@ -455,7 +455,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     // Commits return, and they aren't reported as blocked.
     let words = harness.model().describe_rule().text;
     assert!(
-        words.contains("any 1 of s1, another s1, s2") && !words.contains("None answers"),
+        words.contains("any 1 of s1, another s1, s2") && !words.contains("No standby is responding"),
         "{words}"
     );
     let needs = harness.model().required_standbys();
@@ -463,7 +463,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     receiver.kill().await.unwrap();
     harness
         .until_true("commits to wait", |m| {
-            m.describe_rule().text.contains("None answers: commits wait.")
+            m.describe_rule().text.contains("No standby is responding: commits will wait.")
         })
         .await;
     harness.command("heal").await;
@@ -556,7 +556,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
         .until_true("the words", |m| {
             m.describe_rule()
                 .text
-                .contains("recv replays nothing, so commits wait.")
+                .contains("recv isn't replaying, so commits will wait.")
         })
         .await;
     let replays = "SELECT replay_lsn IS NULL FROM pg_stat_replication WHERE application_name = 'recv'";

@@ -122,7 +122,8 @@ impl Model<'_> {
             let size = format_bytes(size);
             let limit = format_bytes(limit);
             return Some(format!(
-                "the archive and the backups have {size}, and their limit is {limit}; `archive limit SIZE` raises it"
+                "the archive and the backups take up {size}, and their limit is {limit}; `archive limit SIZE` raises \
+                 it"
             ));
         }
 

@@ -87,7 +87,7 @@ fn active_fault_kinds_and_texts(model: Model) -> Vec<(&'static str, String)> {
         .map(|fault| (fault_kind_name(fault), describe(fault)))
         .collect();
     if model.shared.engine_down.is_some() {
-        active.push(("engine-lost", "the engine doesn't answer".to_owned()));
+        active.push(("engine-lost", "the engine isn't responding".to_owned()));
     }
 
     for node in &model.nodes {
@@ -134,8 +134,8 @@ fn describe(fault: &Fault) -> String {
         Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
         Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
         Fault::Rival(n) => format!("{n} is a primary too"),
-        Fault::ArchiveFails(n) => format!("archiving fails on {n}"),
-        Fault::SegmentLost(segment) => format!("the archive lacks {segment}"),
+        Fault::ArchiveFails(n) => format!("archiving is failing on {n}"),
+        Fault::SegmentLost(segment) => format!("the archive is missing {segment}"),
         Fault::Service(service, state) => format!("{service} is {state}"),
     }
 }

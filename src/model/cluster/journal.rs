@@ -130,7 +130,7 @@ impl Journal {
             is_secret(&entry.text) || commands.any(|command| is_secret(&command.to_string()))
         };
         for entry in self.entries.iter_mut().filter(has_secret) {
-            "(left out: this line may have a password)".clone_into(&mut entry.text);
+            "(left out: this line may contain a password)".clone_into(&mut entry.text);
             entry.kind = EntryKind::Redacted;
         }
     }

@@ -7,8 +7,8 @@ use crate::{Shared, Stamp};
 pub const PATIENCE: u32 = 5;
 
 /// What the journal and `replab status` say about an overload.
-pub const OVERLOAD_NOTICE: &str =
-    "this machine is overloaded, so the lab waits longer for answers. Lag and commit times are higher than usual";
+pub const OVERLOAD_NOTICE: &str = "this machine is overloaded, so the lab is waiting longer for responses. \
+    Lag and commit times are higher than usual";
 
 impl Shared {
     /// The time limit that applies now in place of `limit`, in the same unit.

@@ -12,9 +12,9 @@ pub fn describe_unreachable_node(name: &NodeName, why: &ErrorReport) -> String {
     let what = match why.sqlstate() {
         Some("53300") => "has too many connections: the lab can't open a session to monitor it",
         // This is cannot_connect_now. Only the server's message says whether it starts or shuts down.
-        Some("57P03") if why.message.contains("shutting down") => "does not accept connections any more",
-        Some("57P03") => "does not accept connections yet",
-        _ => "does not answer SQL",
+        Some("57P03") if why.message.contains("shutting down") => "is no longer accepting connections",
+        Some("57P03") => "isn't accepting connections yet",
+        _ => "isn't responding to SQL",
     };
     format!("{name} {what} ({why})")
 }
@@ -53,7 +53,7 @@ pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeN
 
 fn describe_divergence_fix(model: Model, name: &NodeName) -> String {
     if model.patroni.is_some() {
-        "Patroni rewinds it if it can".to_owned()
+        "Patroni will rewind it if it can".to_owned()
     } else {
         format!("`rejoin {name}` fixes it")
     }
@@ -77,7 +77,7 @@ fn describe_histories(model: Model, name: &NodeName, upstream: &NodeName) -> Str
             .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
     };
     match pair.describe_timeline_id_clash() {
-        Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
+        Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream anyway"),
         None => format!(
             "{name} is on {}, and {upstream} on {}",
             last_timeline(&pair.node),
@@ -110,8 +110,8 @@ pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, Str
     let mut sentences = Vec::new();
     if let Some(first) = slots.kept.first() {
         sentences.push(format!(
-            "{node} still has slots of other programs: {}. They did not move to {source}. Each keeps its WAL on {node} until it is dropped: \
-             `sql {node} SELECT pg_drop_replication_slot('{first}')`",
+            "{node} still has other programs' slots: {}. They did not move to {source}. Each keeps its WAL on {node} \
+             until it is dropped: `sql {node} SELECT pg_drop_replication_slot('{first}')`",
             slots.kept.join(", ")
         ));
     }
@@ -119,7 +119,7 @@ pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, Str
     if !slots.gone.is_empty() {
         let gone = slots.gone.join(", ");
         sentences.push(format!(
-            "Slots of other programs were discarded with the old data of {node}: {gone}"
+            "Other programs' slots were discarded with {node}'s old data: {gone}"
         ));
     }
 
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(tone, Tone::Warn);
         assert_eq!(
             text,
-            "p still has slots of other programs: archiver, cdc. They did not move to s1. Each keeps its WAL on p until it is dropped: \
+            "p still has other programs' slots: archiver, cdc. They did not move to s1. Each keeps its WAL on p until it is dropped: \
              `sql p SELECT pg_drop_replication_slot('archiver')`. Failover slots are on s1 now, and p has dropped its old ones: app"
         );
         assert_eq!(describe_foreign_slots(&name("p"), &slots(&[], &["app"])).0, Tone::Plain);

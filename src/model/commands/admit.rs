@@ -47,7 +47,7 @@ pub fn admit_by_latest_samples(model: Model, command: &Command) -> ValidationRes
     if facts.needs_engine
         && let Some((_, why)) = &model.shared.engine_down
     {
-        return Err(format!("the engine doesn't answer ({why})"));
+        return Err(format!("the engine isn't responding ({why})"));
     }
     if model.shared.is_resetting() {
         return Err("the lab is being reset".to_owned());

@@ -84,11 +84,11 @@ impl CommandHandler for ArchiveCommand {
             Self::HealNode(_) | Self::HealSegment(_) if model.nodes.iter().all(|node| node.setup().is_none()) => Ok(()),
             Self::HealNode(name) => require_fault(
                 Fault::ArchiveFails(name.clone()),
-                format!("the lab has not broken the archive_command of {name}"),
+                format!("the lab has not broken {name}'s archive_command"),
             ),
             Self::HealSegment(segment) => require_fault(
                 Fault::SegmentLost(*segment),
-                format!("`archive lose` has not taken {segment}"),
+                format!("`archive lose` has not removed {segment}"),
             ),
         }
     }
@@ -102,7 +102,7 @@ impl CommandHandler for ArchiveCommand {
             Self::Status => return Ok(Started::Immediate(model.view().describe_archive(), Vec::new())),
             Self::Limit(bytes) => {
                 model.archive.limit = Some(bytes);
-                let text = format!("the archive and the backups may take {}", format_bytes(bytes));
+                let text = format!("the archive and the backups may take up {}", format_bytes(bytes));
                 return Ok(Started::Immediate(text, Vec::new()));
             }
             Self::Mode(mode) => {
@@ -165,7 +165,7 @@ impl CommandHandler for ArchiveCommand {
             (Self::Lose(_), OpOutput::Segment(segment, _)) => (
                 Tone::Warn,
                 format!(
-                    "{segment} is gone from the archive, and no server notices{}",
+                    "{segment} is gone from the archive, and no server has noticed{}",
                     restorable()
                 ),
             ),
@@ -173,7 +173,7 @@ impl CommandHandler for ArchiveCommand {
                 Tone::Plain,
                 format!("{node} has a restore_command: it reads from the archive what it can't stream"),
             ),
-            (Self::Fetch(node, false), _) => (Tone::Plain, format!("{node} has no restore_command any more")),
+            (Self::Fetch(node, false), _) => (Tone::Plain, format!("{node} no longer has a restore_command")),
             (Self::Fail(node), _) => {
                 let node = node
                     .as_ref()
@@ -181,7 +181,7 @@ impl CommandHandler for ArchiveCommand {
                     .map_or("the primary", NodeName::as_str);
                 (
                     Tone::Warn,
-                    format!("the archive_command of {node} fails from now on: completed segments stay in its pg_wal"),
+                    format!("{node}'s archive_command will fail from now on: completed segments stay in its pg_wal"),
                 )
             }
             (Self::HealNode(node), _) => (Tone::Good, format!("{node} has the lab's archive_command again")),
@@ -210,7 +210,7 @@ fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
     let node = require_node(model, name)?;
     match node.archive_command() {
         Some(_) if node.is_restored => Err(format!("{name} is a restored copy, with settings of its own")),
-        Some(CommandKind::Broken) => Err(format!("archiving on {name} already fails")),
+        Some(CommandKind::Broken) => Err(format!("archiving on {name} is already failing")),
         Some(CommandKind::Other) => Err(format!(
             "{name} has an archive_command of its own, which the lab leaves alone"
         )),
@@ -235,7 +235,7 @@ fn describe_mode(model: Model, mode: ArchiveMode) -> (Tone, String) {
 
     let restarts = joined(pending.iter().map(|name| format!("`restart {name}`")), ", ");
     let text = if pending.is_empty() {
-        format!("archive_mode = {mode} is in force")
+        format!("archive_mode = {mode} is in effect")
     } else {
         format!("archive_mode = {mode} takes effect only when a server starts: {restarts}")
     };

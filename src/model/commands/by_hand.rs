@@ -127,7 +127,7 @@ fn power(action: PowerAction, node: &NodeName) -> Option<ByHand> {
     let (script, effect) = match action {
         PowerAction::Kill => ("pg_ctl stop -m immediate", "is down, as after a crash"),
         PowerAction::Stop => ("pg_ctl stop", "has shut down cleanly"),
-        PowerAction::Start => ("pg_ctl start", "accepts connections"),
+        PowerAction::Start => ("pg_ctl start", "is accepting connections"),
         PowerAction::Restart => ("pg_ctl restart", "has stopped and started again"),
         // The lab can't tell a server that was frozen by hand from one that is slow.
         PowerAction::Freeze | PowerAction::Thaw => return None,
@@ -146,7 +146,7 @@ fn node(command: &NodeCommand) -> Option<ByHand> {
         NodeCommand::ResumeReplay(node) => Some(ByHand::one_line(
             node,
             psql(&["SELECT pg_wal_replay_resume()"]),
-            format!("{node} replays again"),
+            format!("{node} is replaying again"),
         )),
         NodeCommand::Set {
             name,
@@ -177,7 +177,7 @@ fn follow(standby: &NodeName, upstream: &NodeName) -> ByHand {
     ByHand::one_line(
         standby,
         script,
-        format!("{standby} has loaded a primary_conninfo that leads to {upstream}"),
+        format!("{standby} has loaded a primary_conninfo that points to {upstream}"),
     )
 }
 
@@ -198,6 +198,6 @@ fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
 
     ByHand {
         lines,
-        effect: format!("{node} streams from {primary}"),
+        effect: format!("{node} is streaming from {primary}"),
     }
 }

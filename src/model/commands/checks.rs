@@ -105,7 +105,7 @@ pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
                 "{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"
             ))
         }),
-        None => Err(format!("{name} has not answered yet")),
+        None => Err(format!("{name} has not responded yet")),
     }
 }
 

@@ -39,10 +39,16 @@ impl CommandHandler for CompareCommand {
         let needs_standby = self.0 == ComparisonSubject::Reads
             || (self.0 == ComparisonSubject::Rules && model.shared.subscription_status.is_empty());
         if needs_standby && replaying_standbys(model).next().is_none() {
-            return Err("no standby streams from the primary and replays, so there is nothing to compare".to_owned());
+            return Err(
+                "no standby is streaming from the primary and replaying, so there is nothing to compare".to_owned(),
+            );
         }
         if self.0 == ComparisonSubject::Regions && model.shared.regions.region_names().len() < 2 {
-            return Err("all servers of this lab are in one region. `replab up --topology abroad` opens a lab with three regions".to_owned());
+            return Err(
+                "all servers in this lab are in one region. `replab up --topology abroad` opens a lab with \
+                 three regions"
+                    .to_owned(),
+            );
         }
 
         match &model.shared.platform.direct_links {

@@ -22,12 +22,14 @@ const KEYWORDS: [&str; 7] = [
 fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {
     const ROLES: [&str; 6] = ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
     match keyword {
-        "target_session_attrs" if !ROLES.contains(&value) => Err(format!("{keyword} is one of {}", ROLES.join(", "))),
+        "target_session_attrs" if !ROLES.contains(&value) => {
+            Err(format!("{keyword} must be one of {}", ROLES.join(", ")))
+        }
         "host" | "target_session_attrs" => Ok(()),
         _ if KEYWORDS.contains(&keyword) => value
             .parse::<u32>()
             .map(drop)
-            .map_err(|_| format!("{keyword} is a number without a unit")),
+            .map_err(|_| format!("{keyword} must be a number without a unit")),
         _ => Err(format!(
             "the shop doesn't accept {keyword}. Valid keywords: {}",
             KEYWORDS.join(", ")
@@ -57,7 +59,7 @@ impl CommandHandler for ExamCommand {
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
-        model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
+        model.shared.exam = Some((self.0, Grade::Running, "the shop is starting".to_owned()));
         model.shared.shop = None;
         Ok(Started::Immediate(
             self.to_string(),

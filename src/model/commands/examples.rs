@@ -257,7 +257,7 @@ fn subscriptions(command: &SubscriptionCommand) -> Option<String> {
         } => format!(
             "on {to}: `CREATE SUBSCRIPTION {from}_to_{to} CONNECTION 'host={from}' PUBLICATION replab WITH (copy_data = false{});`{}",
             if *forwards { "" } else { ", origin = none" },
-            if *one_way { "" } else { " And the reverse" }
+            if *one_way { "" } else { " Then do the reverse" }
         ),
         SubscriptionCommand::Skip { from, to } => {
             format!("on {to}, with the LSN from its log: `ALTER SUBSCRIPTION {from}_to_{to} SKIP (lsn = '...');`")

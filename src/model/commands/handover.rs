@@ -36,14 +36,18 @@ impl CommandHandler for HandoverCommand {
     fn confirmation_warning(&self, model: Model) -> String {
         match self {
             Self::Promote(n) if model.is_restored_copy(n) => {
-                format!("{n} ends recovery here, and can replay no later WAL. The cluster is not affected.")
+                format!(
+                    "{n} will end recovery here, and won't be able to replay later WAL. The cluster is not affected."
+                )
             }
             Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
                 Some(ahead) => format!("{} {n} can still be promoted.", ahead.text),
                 None => format!("No standby is known to be ahead of {n}."),
             },
             Self::Fence(n) => {
-                format!("{n} is killed, so that only one primary is left. Its clients lose their connections.")
+                format!(
+                    "{n} will be killed, so that only one primary is left. Its clients will lose their connections."
+                )
             }
             Self::Switchover(_) | Self::Failover { .. } | Self::AutoFailover(_) => String::new(),
         }
@@ -133,7 +137,7 @@ impl CommandHandler for HandoverCommand {
 
 fn describe_auto_failover(auto: Option<&AutoFailover>) -> String {
     let Some(auto) = auto else {
-        return "auto-failover off: a failed primary is not replaced".to_owned();
+        return "auto-failover off: a failed primary won't be replaced".to_owned();
     };
 
     let fence = if auto.fence {
@@ -181,7 +185,7 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     if !is_streaming(model, node) {
         let fix = advice_to_resume_streaming(model, node, &primary.name);
         return Err(format!(
-            "{name} doesn't stream from {}, so it can't receive all WAL; {fix}",
+            "{name} isn't streaming from {}, so it can't receive all WAL; {fix}",
             primary.name
         ));
     }
@@ -205,7 +209,7 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
         return format!("`heal {from} {name}` first");
     }
     if model.is_fetching_from_archive(node) {
-        return format!("{name} is catching up from the archive: wait until it streams");
+        return format!("{name} is catching up from the archive: wait until it is streaming");
     }
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
         return format!("`rejoin {name}` first");
@@ -252,7 +256,7 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
         } else {
             fixes.join(" or ") + " first"
         };
-        return Err(format!("no standby answers, so failover is impossible: {fixes}"));
+        return Err(format!("no standby is responding, so failover is impossible: {fixes}"));
     }
 
     if !primary.is_responding() {
@@ -264,7 +268,7 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
         .find(|n| n.follows(&primary.name) && is_streaming(model, n))
     {
         Some(n) => Err(format!(
-            "{p} answers and {n} streams from it; use `switchover {n}`, or `kill {p}` first",
+            "{p} is responding and {n} is streaming from it; use `switchover {n}`, or `kill {p}` first",
             p = primary.name,
             n = n.name
         )),
@@ -290,7 +294,7 @@ fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
     }
     if other_primary(model, name).is_none() {
         return Err(format!(
-            "{name} is the only primary; fencing ends one of two. `kill {name}` kills it"
+            "{name} is the only primary; fencing stops one of two. `kill {name}` kills it"
         ));
     }
     Ok(())
@@ -330,7 +334,7 @@ fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) 
     let (tone, rule) = match (handover.names.as_str(), previous_sync_rule_text(model)) {
         ("", Some(rule)) => (
             Tone::Warn,
-            format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"),
+            format!("the rule {rule} lists no other standby and was removed: commits won't wait for a standby"),
         ),
         ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
         (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),

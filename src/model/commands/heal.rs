@@ -36,7 +36,7 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
         Fault::Down(n) if model.is_restored_copy(n) => Ok(PowerAction::Start.command_for(n.clone())),
         Fault::Rival(n) => Err(format!(
-            "{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby"
+            "{n} remains a second primary: `fence {n}` kills it, `rejoin {n}` then makes it a standby"
         )),
         Fault::Down(n) if !model.restarts_as_standby(n) && model.primary.as_ref() != Some(n) => {
             Err(why_not_started(model.node(n)?))
@@ -45,7 +45,7 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
             if model.restarts_as_standby(n) && model.node(n)?.promotes_at_recovery_target() =>
         {
             Err(format!(
-                "{n} is not started: with recovery_target_action = promote it may become a second primary"
+                "{n} was not started: with recovery_target_action = promote it may become a second primary"
             ))
         }
         Fault::ReplayStopped(n, _) => raise(n),
@@ -72,13 +72,13 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
 fn why_not_started(node: &Node) -> String {
     let name = &node.name;
     if node.errors.last(Activity::Running).is_some() {
-        format!("{name} stays down: it has ended with an error, which `why {name}` explains")
+        format!("{name} stays down: it exited with an error, which `why {name}` explains")
     } else if node.is_primary() {
         format!(
             "{name} stays down: it was a primary, and starting it would create a second one; `rejoin {name}` makes it a standby"
         )
     } else {
-        format!("{name} stays down: it has never answered, so it might start as a second primary")
+        format!("{name} stays down: it has never responded, so it might start as a second primary")
     }
 }
 

@@ -34,7 +34,7 @@ impl CommandHandler for LabCommand {
     }
 
     fn confirmation_warning(&self, _: Model) -> String {
-        "Every node is discarded and the initial cluster is rebuilt. Writes, timelines and added nodes are gone."
+        "All nodes will be discarded and the initial cluster rebuilt. Writes, timelines and added nodes will be lost."
             .to_owned()
     }
 
@@ -150,7 +150,7 @@ fn advice_on_missing_rights(model: Model, origin: CommandOrigin) -> &'static str
         SqlRights::Superuser => "",
         // A lesson may show this error on purpose.
         SqlRights::Lesson if model.shared.expects_sql_error() => "",
-        SqlRights::Lesson => "; a lesson's own SQL is never a superuser's: use `shell NODE psql -c ...`",
+        SqlRights::Lesson => "; a lesson's own SQL never runs as a superuser: use `shell NODE psql -c ...`",
         SqlRights::Learner if has_consent => "; as in the student's copy, only the shell's psql is a superuser",
         SqlRights::Learner => "; in this lesson file, superuser SQL needs --allow-shell",
     }
@@ -305,9 +305,9 @@ fn describe_verdict(model: Model) -> (Tone, String) {
 
 fn describe_split_brain_side(node: &NodeName, side: &SplitBrainSide) -> String {
     match count(&side.only) {
-        0 => format!("{node} has no writer rows that the others lack"),
+        0 => format!("{node} has no writer rows that the others don't have"),
         rows => format!(
-            "only {node} has {} of the writer ({})",
+            "only {node} has {} from the writer ({})",
             count_with_noun(rows, "row"),
             format_first_ids(&side.only)
         ),

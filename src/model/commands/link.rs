@@ -45,8 +45,8 @@ impl CommandHandler for LinkCommand {
                 (Tone::Warn, describe_fault_on_unused_link(*kind, which))
             }
             Self::Inject(kind, which) => (Tone::Warn, describe_fault(model, *kind, which)),
-            Self::Heal(which) => (Tone::Good, format!("{} works again", which.describe())),
-            Self::HealAll => (Tone::Good, "every link works again".to_owned()),
+            Self::Heal(which) => (Tone::Good, format!("{} is working again", which.describe())),
+            Self::HealAll => (Tone::Good, "every link is working again".to_owned()),
         }
     }
 }
@@ -61,7 +61,7 @@ fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> V
     let is_between_nodes = which.includes_node_to_node_link(model.linked_nodes().into_iter());
     if is_between_nodes && let Some(why) = &model.shared.platform.direct_links {
         return Err(format!(
-            "links between nodes can't be faulted here, they are direct: {why}"
+            "links between nodes can't be faulted here because they are direct: {why}"
         ));
     }
 
@@ -70,7 +70,7 @@ fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> V
         && model.would_connect_to(b, a)
     {
         return Err(format!(
-            "{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"
+            "{a} doesn't connect to {b}; {b} connects to {a}: `refuse {b} -> {a}`"
         ));
     }
 
@@ -143,9 +143,9 @@ fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> St
             )
         }
         (LinkFaultKind::Slow(slow), LinkSelector::Toward(..)) => {
-            format!("everything on {what} comes {slow} later{when}")
+            format!("everything on {what} arrives {slow} later{when}")
         }
-        (LinkFaultKind::Slow(slow), _) => format!("everything on {what} comes {slow} later, each way{when}"),
+        (LinkFaultKind::Slow(slow), _) => format!("everything on {what} arrives {slow} later, each way{when}"),
         (LinkFaultKind::Expire(_), _) => {
             format!("each connection on {what} is reset {amount} after it was opened{when}")
         }
@@ -203,22 +203,22 @@ fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
         return format!(": {} {are} down, so none is open", down.join(" and "));
     }
     if open.is_empty() {
-        return "; behind the cut the reset arrives only once it is healed".to_owned();
+        return "; because of the cut the reset arrives only once it is healed".to_owned();
     }
 
     let frozen = node_names(&|end: &LinkEnd| is_frozen(model, end), &open);
     let mut text = match frozen.as_slice() {
         [] => ": open ones are reset, so both sides know at once".to_owned(),
-        [one] => format!(": open ones are reset; {one} is frozen and learns of it later"),
+        [one] => format!(": open ones are reset; {one} is frozen and will find out later"),
         several => format!(
-            ": open ones are reset; {} are frozen and learn of it later",
+            ": open ones are reset; {} are frozen and will find out later",
             several.join(" and ")
         ),
     };
 
     if !cut.is_empty() {
         text += &format!(
-            "; behind the cut ({}) the reset arrives only once it is healed",
+            "; because of the cut ({}) the reset arrives only once it is healed",
             format_link_list(&cut)
         );
     }

@@ -39,7 +39,7 @@ impl CommandHandler for MemberCommand {
     fn confirmation_warning(&self, model: Model) -> String {
         match self {
             Self::Rejoin { node, .. } => rejoin::confirmation_warning(model, node),
-            Self::Remove(n) => format!("{n} is removed with all its data. This can't be undone."),
+            Self::Remove(n) => format!("{n} will be removed with all its data. This can't be undone."),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
                 String::new()
             }
@@ -121,7 +121,7 @@ impl CommandHandler for MemberCommand {
         match (self, ended.outcome) {
             (Self::Follow { standby, upstream }, OpOutput::NotStreaming) => (
                 Tone::Warn,
-                format!("repointed {standby} to {upstream}, but it doesn't stream: `why {standby}` says more"),
+                format!("repointed {standby} to {upstream}, but it isn't streaming: `why {standby}` says more"),
             ),
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
             (Self::FollowAll(upstream), output) => follow::describe_followed_all(upstream, output),
@@ -132,7 +132,8 @@ impl CommandHandler for MemberCommand {
             (Self::Add { name, .. }, _) => (Tone::Good, format!("{name} is a standby created by pg_basebackup")),
             (Self::AddFresh(n), _) => {
                 let text = format!(
-                    "{n} is a separately initialised server: another system identifier, so it can never replicate physically"
+                    "{n} is a separately initialised server: it has a different system identifier, so it can never \
+                     replicate physically"
                 );
                 (Tone::Good, text)
             }

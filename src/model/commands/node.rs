@@ -91,30 +91,30 @@ impl CommandHandler for NodeCommand {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
             Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
-            Self::PowerAction(PowerAction::Start, n) => describe_start(model, n, "is started"),
+            Self::PowerAction(PowerAction::Start, n) => describe_start(model, n, "was started"),
             Self::PowerAction(PowerAction::Restart, n) if *ended.outcome == OpOutput::NotStreaming => {
-                let (_, text) = describe_start(model, n, "is restarted, but doesn't stream yet");
+                let (_, text) = describe_start(model, n, "was restarted, but isn't streaming yet");
                 (Tone::Warn, text)
             }
             Self::PowerAction(PowerAction::Restart, n) => {
-                describe_start(model, n, "is restarted, and has reread its configuration files")
+                describe_start(model, n, "was restarted, and has reread its configuration files")
             }
             Self::PowerAction(PowerAction::Freeze, n) => (Tone::Warn, describe_freeze(model, n)),
-            Self::PowerAction(PowerAction::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
+            Self::PowerAction(PowerAction::Thaw, n) => (Tone::Good, format!("{n} was thawed and is running again")),
             Self::Raise(n) => (
                 Tone::Plain,
-                format!("{n} is restarted with settings as high as its primary's, and replays again"),
+                format!("{n} was restarted with settings as high as its primary's, and is replaying again"),
             ),
             Self::PauseReplay(n) => (
                 Tone::Warn,
-                format!("replay on {n} is paused: it receives and flushes, but shows nothing new"),
+                format!("replay on {n} is paused: it still receives and flushes WAL, but queries see nothing new"),
             ),
             Self::ResumeReplay(n) if model.node(n).is_some_and(|node| node.reached_target) => (
                 Tone::Warn,
-                format!("replay on {n} is resumed at its recovery target: recovery ends, and {n} becomes a primary"),
+                format!("replay on {n} was resumed at its recovery target: recovery ends, and {n} becomes a primary"),
             ),
-            Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} is resumed")),
-            Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in force after a reload")),
+            Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} was resumed")),
+            Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in effect after a reload")),
             Self::Files(n) => {
                 let lines = if let OpOutput::Files(result) = ended.outcome {
                     result.rows.len() as u64
@@ -124,14 +124,14 @@ impl CommandHandler for NodeCommand {
                 (
                     Tone::Plain,
                     format!(
-                        "the files of {n} have {} changed from PostgreSQL's defaults; e shows them",
+                        "{n}'s files have {} changed from PostgreSQL's defaults; e shows them",
                         count_with_noun(lines, "line")
                     ),
                 )
             }
             Self::File { node, file, .. } => {
                 let text = format!(
-                    "{} of {node} is written; `restart {node}` makes {node} read it",
+                    "{} on {node} was written; `restart {node}` makes {node} read it",
                     file.file_name()
                 );
                 (Tone::Plain, text)
@@ -174,11 +174,11 @@ fn validate_replay_change(model: Model, name: &NodeName, pause: bool) -> Validat
     require_running(model, name)?;
     let node = require_node(model, name)?;
     if node.is_primary() {
-        return Err(format!("{name} is a primary: it replays nothing"));
+        return Err(format!("{name} is a primary: it doesn't replay WAL"));
     }
 
     if let Some(why) = model.describe_pausing_shortfall(name) {
-        let then = if pause { "" } else { "; resumed, it would shut down" };
+        let then = if pause { "" } else { "; if resumed, it would shut down" };
         return Err(format!(
             "PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"
         ));
@@ -204,7 +204,7 @@ fn validate_raise_settings(model: Model, name: &NodeName) -> ValidationResult {
     }
 
     if model.setting_shortfalls(node).is_empty() {
-        return Err(format!("no setting of {name} is known to be too low for a standby"));
+        return Err(format!("no setting on {name} is known to be too low for a standby"));
     }
     Ok(())
 }
@@ -247,21 +247,23 @@ fn describe_kill(model: Model, name: &NodeName) -> String {
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups keep running.
         let no_writes = match &model.group_name {
-            Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
-            _ => "no server accepts writes".to_owned(),
+            Some(group) if model.shared.group_names.len() > 1 => {
+                format!("no server in group {group} can accept writes")
+            }
+            _ => "no server can accept writes".to_owned(),
         };
         return match (others.as_slice(), model.nodes.iter().any(Node::is_standby)) {
-            ([], true) => format!("{name} is killed: {no_writes} until {name} is started or a standby is promoted"),
-            ([], false) => format!("{name} is killed: {no_writes} until {name} is started"),
+            ([], true) => format!("{name} was killed: {no_writes} until {name} is started or a standby is promoted"),
+            ([], false) => format!("{name} was killed: {no_writes} until {name} is started"),
             (others, _) => {
                 let accept = singular_or_plural(others.len() as u64, "accepts", "accept");
-                format!("{name} is killed; {} still {accept} writes", others.join(", "))
+                format!("{name} was killed; {} still {accept} writes", others.join(", "))
             }
         };
     }
 
     format!(
-        "{name} is killed{}",
+        "{name} was killed{}",
         model
             .node(name)
             .map_or(String::new(), |node| describe_when_upstream_notices(model, node))
@@ -290,19 +292,20 @@ fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
         NodeState::Running if faults.cut => {
             let limit = upstream.sample.as_ref().map_or(0, |s| s.settings.wal_sender_timeout_ms);
             let until = if limit > 0 { " until wal_sender_timeout" } else { "" };
-            format!(": behind the cut {up} isn't notified, and still counts it as connected{until}")
+            format!(": because of the cut {up} isn't notified, and still counts it as connected{until}")
         }
         NodeState::Running => match (faults.slow, faults.rate) {
-            (Some(slow), None) => format!(": its connections closed at once, and {up} hears of it {slow} later"),
+            (Some(slow), None) => format!(": its connections closed at once, and {up} will find out {slow} later"),
             // The end of the connection comes after the data that is already on its way.
             (_, Some(_)) => {
                 format!(
-                    ": its connections closed at once, and {up} learns of it after the data that is already on the slow link"
+                    ": its connections closed at once, and {up} will find out once the data already on the slow link \
+                     has arrived"
                 )
             }
             (None, None) => format!(": its connections closed at once, so {up} knows"),
         },
-        NodeState::Frozen if connected => format!(": {up} is frozen and learns of it when it is thawed"),
+        NodeState::Frozen if connected => format!(": {up} is frozen and will find out when it is thawed"),
         NodeState::Frozen | NodeState::Created | NodeState::Exited(_) | NodeState::Unknown => String::new(),
     }
 }
@@ -310,7 +313,7 @@ fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
 /// Describes a clean shutdown, and for a primary which standbys have all its WAL. A primary that shuts down waits for
 /// each connected standby, but eventually gives up on one behind a cut.
 fn describe_stop(model: Model, name: &NodeName) -> String {
-    let stopped = format!("{name} is shut down cleanly");
+    let stopped = format!("{name} was shut down cleanly");
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
         return stopped;
     };
@@ -353,8 +356,8 @@ fn describe_freeze(model: Model, name: &NodeName) -> String {
     let is_write_target = model.write_target_name() == Some(name);
 
     if has_standbys || is_connected_to_upstream || is_write_target {
-        format!("{name} is frozen: connected but silent. The others give up on it only after a timeout")
+        format!("{name} is frozen: connected but silent. The others will give up on it only after a timeout")
     } else {
-        format!("{name} is frozen: it doesn't respond")
+        format!("{name} is frozen: it isn't responding")
     }
 }

@@ -32,16 +32,16 @@ impl ServiceAction {
     fn example(self, unit: &str) -> String {
         match self {
             Stop | Start => format!("`systemctl {self} {unit}`"),
-            Kill => format!("`kill -KILL` the process {unit}"),
-            Freeze => format!("`kill -STOP` the process {unit}"),
-            Thaw => format!("`kill -CONT` the process {unit}"),
+            Kill => format!("`kill -KILL` the {unit} process"),
+            Freeze => format!("`kill -STOP` the {unit} process"),
+            Thaw => format!("`kill -CONT` the {unit} process"),
         }
     }
 }
 
 pub(super) fn require_patroni(model: Model<'_>) -> Result<&Patroni, String> {
     let patroni = model.group.patroni.as_ref();
-    patroni.ok_or_else(|| "this lab has no Patroni; `replab up --patroni` starts one that has".to_owned())
+    patroni.ok_or_else(|| "this lab has no Patroni; `replab up --patroni` starts one that does".to_owned())
 }
 
 /// The node whose REST API takes a change of the dynamic configuration.
@@ -51,7 +51,7 @@ pub(super) fn require_api(model: Model<'_>) -> Result<&NodeName, String> {
         return Err("etcd has no quorum, and Patroni keeps its configuration there; `heal` first".to_owned());
     }
     let node = patroni.answering_node();
-    node.ok_or_else(|| "no Patroni answers; `heal` first".to_owned())
+    node.ok_or_else(|| "no Patroni is responding; `heal` first".to_owned())
 }
 
 /// The `patronictl` line that changes the dynamic configuration with these options.
@@ -193,14 +193,14 @@ fn validate_postgres(model: Model, action: ServiceAction, name: &NodeName) -> Va
 /// Skipping must not change what would have happened, so nothing may be left that could still renew the lease or stop
 /// the old primary.
 fn validate_skip(model: Model, patroni: &Patroni) -> ValidationResult {
-    let keys = patroni.current_keys().ok_or("etcd doesn't answer")?;
+    let keys = patroni.current_keys().ok_or("etcd isn't responding")?;
     let holder = &keys.lease.as_ref().ok_or("no node holds the leader key")?.holder;
-    let member = patroni.member(holder).ok_or("the leader is no node of this lab")?;
+    let member = patroni.member(holder).ok_or("the leader is not a node in this lab")?;
     if member.process != ServiceState::Down {
         return Err(format!("Patroni on {holder} isn't down, and may still renew its lease"));
     }
     if member.watchdog_deadline.is_some() && !require_node(model, holder)?.is_down() {
-        return Err(format!("the watchdog of {holder} must fire before the lease ends"));
+        return Err(format!("{holder}'s watchdog must fire before the lease ends"));
     }
     Ok(())
 }
@@ -250,15 +250,15 @@ impl CommandHandler for PatroniCommand {
                 let what = action.past_participle();
                 done(
                     action,
-                    format!("Patroni on {node} is {what}; PostgreSQL there doesn't notice"),
+                    format!("Patroni on {node} was {what}; PostgreSQL there won't notice"),
                 )
             }
-            Self::Patroni(action, node) => done(action, format!("Patroni on {node} is {}", action.past_participle())),
+            Self::Patroni(action, node) => done(action, format!("Patroni on {node} was {}", action.past_participle())),
             Self::Postgres(action, node) => {
-                done(action, format!("PostgreSQL on {node} is {}", action.past_participle()))
+                done(action, format!("PostgreSQL on {node} was {}", action.past_participle()))
             }
-            Self::Etcd(action, EtcdMembers::All) => done(action, format!("etcd is {}", action.past_participle())),
-            Self::Etcd(action, member) => done(action, format!("etcd {member} is {}", action.past_participle())),
+            Self::Etcd(action, EtcdMembers::All) => done(action, format!("etcd was {}", action.past_participle())),
+            Self::Etcd(action, member) => done(action, format!("etcd {member} was {}", action.past_participle())),
             Self::Watchdog(true) => (
                 Tone::Plain,
                 "the watchdog is on: it kills a leader whose Patroni stops, 5 s before its lease ends".to_owned(),
@@ -270,8 +270,8 @@ impl CommandHandler for PatroniCommand {
                     .to_owned(),
             ),
             Self::Set(..) | Self::Pause | Self::Resume => match self.by_hand(model) {
-                Some((line, _)) => (Tone::Plain, format!("Patroni has loaded it: `{}`", line.script)),
-                None => (Tone::Plain, "Patroni has loaded it".to_owned()),
+                Some((line, _)) => (Tone::Plain, format!("Patroni has loaded the change: `{}`", line.script)),
+                None => (Tone::Plain, "Patroni has loaded the change".to_owned()),
             },
         }
     }

@@ -23,7 +23,9 @@ impl CommandHandler for RegionCommand {
                     .iter()
                     .all(|(a, b)| model.shared.links.direction_faults(a, b).cut);
                 match (what, &model.shared.platform.direct_links) {
-                    (RegionAction::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
+                    (RegionAction::Cut, Some(why)) => {
+                        Err(format!("links can't be cut here because they are direct: {why}"))
+                    }
                     (RegionAction::Cut, None) if cut => Err(format!("{region} is already cut off")),
                     (RegionAction::Heal, _) if !crossing.iter().any(|(a, b)| model.shared.links.has_fault(a, b)) => {
                         Err(format!("no link between {region} and another region has a fault"))
@@ -71,7 +73,7 @@ impl CommandHandler for RegionCommand {
     fn describe_completion(&self, _: Model, _: &Completed<'_>) -> (Tone, String) {
         match self {
             Self::Region(RegionAction::Heal, region) => {
-                (Tone::Good, format!("{region} reaches all other regions again"))
+                (Tone::Good, format!("{region} can reach all other regions again"))
             }
             Self::Region(_, region) => (
                 Tone::Warn,
@@ -99,7 +101,7 @@ pub(super) fn require_region(model: Model, region: &RegionName) -> ValidationRes
     }
 
     Err(if all.is_empty() {
-        "the servers of this lab have no regions; `replab up --topology abroad` opens a lab with regions".to_owned()
+        "the servers in this lab have no regions; `replab up --topology abroad` opens a lab with regions".to_owned()
     } else {
         let names: Vec<&str> = all.iter().map(|name| name.as_str()).collect();
         format!("there is no region {region}; the regions are {}", names.join(", "))

@@ -36,7 +36,7 @@ impl CommandHandler for RestoreCommand {
                 let node = require_node(model, name)?;
                 if node.setup().is_some() && !node.is_restored {
                     return Err(format!(
-                        "{name} is not a restored copy; `verify` counts the writes of the cluster"
+                        "{name} is not a restored copy; `verify` counts the cluster's writes"
                     ));
                 }
                 Ok(())
@@ -217,7 +217,7 @@ fn usable_disk_space(model: Model) -> Option<DiskSpace> {
     Some(DiskSpace {
         bytes: free.saturating_sub(floor),
         limited_by: format!(
-            "{} are free on the disk, and the lab keeps {} free",
+            "{} is free on the disk, and the lab keeps {} free",
             format_bytes(free),
             format_bytes(floor)
         ),
@@ -231,7 +231,7 @@ fn space_for_backup(model: Model) -> DiskSpace {
     let in_store = DiskSpace {
         bytes: limit.saturating_sub(size),
         limited_by: format!(
-            "the store has {} of {}; `archive limit SIZE` raises that",
+            "the store is using {} of {}; `archive limit SIZE` raises that",
             format_bytes(size),
             format_bytes(limit)
         ),
@@ -278,7 +278,7 @@ fn describe_backup(model: Model, backup: &Backup) -> (Tone, String) {
     if model.primary_node().is_some_and(|primary| primary.archiver().is_none()) {
         return (
             Tone::Warn,
-            format!("{text}. The primary doesn't archive its WAL, so no later write can be restored"),
+            format!("{text}. The primary isn't archiving its WAL, so no later write can be restored"),
         );
     }
 

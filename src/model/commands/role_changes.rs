@@ -21,8 +21,8 @@ pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> Vali
     if model.findings_of(primary).iter().any(hangs) {
         let name = &primary.name;
         return Err(format!(
-            "the archive_command of {name} hangs, and its shutdown would wait for that while nobody can write; `why {name}` \
-             shows the next step"
+            "{name}'s archive_command is hanging, and its shutdown would wait for that while nobody can write; `why \
+             {name}` shows the next step"
         ));
     }
     Ok(())
@@ -61,9 +61,9 @@ pub(super) fn warn_before_switchover(model: &mut ModelMut, candidate: &NodeName)
         let follows_primary = finding.node.upstream.is_some() && finding.node.upstream == model.primary;
         let is_unreceived = !matches!(finding.cause, Cause::ApplyDelay | Cause::Wait(_));
         if finding.symptom == Symptom::Behind && follows_primary && is_unreceived {
-            Some("The old primary's shutdown waits until that standby has all WAL, and nobody can write meanwhile")
+            Some("The old primary's shutdown will wait until that standby has all WAL, and nobody can write meanwhile")
         } else if finding.symptom == Symptom::NotArchiving && is_primary && matches!(finding.cause, Cause::Wait(_)) {
-            Some("The switchover waits for the archiver before it stops the primary")
+            Some("The switchover will wait for the archiver before it stops the primary")
         } else if finding.symptom == Symptom::WouldNotArchive && is_candidate {
             Some("Archiving will stop with this switchover")
         } else if finding.symptom == Symptom::NotArchiving && is_primary {

@@ -60,7 +60,7 @@ impl CommandHandler for RuleCommand {
             0
         };
         match self {
-            Self::Sync(rule) if rule.is_on() => (Tone::Good, "the rule is in force.".to_owned()),
+            Self::Sync(rule) if rule.is_on() => (Tone::Good, "the rule is in effect.".to_owned()),
             Self::Sync(_) => {
                 let server = model.write_target_name().map_or("the primary", NodeName::as_str);
                 (
@@ -70,7 +70,7 @@ impl CommandHandler for RuleCommand {
             }
             Self::Cancel | Self::Terminate if sessions == 0 => (
                 Tone::Plain,
-                format!("{self}: no commit waited for a standby, so nothing was done"),
+                format!("{self}: no commit was waiting for a standby, so nothing was done"),
             ),
             Self::Cancel => (Tone::Warn, describe_cancel(model, sessions)),
             Self::Terminate => (Tone::Warn, describe_terminate(sessions)),
@@ -97,11 +97,11 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
     let names_server_itself = effective.names().len() < rule.names().len();
     if names_server_itself && let Some(name) = model.write_target_name() {
         let (tone, consequence) = if has_enough_standbys {
-            (Tone::Plain, "commits wait for the others of the rule")
+            (Tone::Plain, "commits will wait for the other standbys in the rule")
         } else {
             (
                 Tone::Warn,
-                "without it the rule names fewer standbys than it asks for, and commits wait",
+                "without it the rule names fewer standbys than it asks for, and commits will wait",
             )
         };
         let text = format!("{name} is the server itself, not one of its standbys: {consequence}");
@@ -122,8 +122,9 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
         let hint = node.map_or(String::new(), |n| {
             format!(" ({} connects as {})", n.name, n.application_name())
         });
-        let text =
-            format!("no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits wait for {whom}");
+        let text = format!(
+            "no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits will wait for {whom}"
+        );
         warnings.push((Tone::Warn, text));
     }
 
@@ -162,27 +163,27 @@ fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
 
     let but = match (cut, cancelled_waits) {
         (false, _) => "",
-        (true, 1) => ", which the cut keeps from the client",
-        (true, _) => ", which the cut keeps from the clients",
+        (true, 1) => ", which the cut keeps from reaching the client",
+        (true, _) => ", which the cut keeps from reaching the clients",
     };
     let server = server.map_or("the primary", NodeName::as_str);
     let (those, they) = if cancelled_waits == 1 {
-        ("that commit is", "it is")
+        ("that commit was", "it is")
     } else {
-        ("those commits are", "they are")
+        ("those commits were", "they are")
     };
 
     format!(
-        "{} cancelled: {those} acknowledged with a warning{but}; {they} there on {server}, perhaps nowhere else",
+        "{} cancelled: {those} acknowledged with a warning{but}; {they} committed on {server}, perhaps nowhere else",
         count_with_noun(cancelled_waits, "wait")
     )
 }
 
 fn describe_terminate(sessions: u64) -> String {
     let whose = if sessions == 1 {
-        "its client never learns that the commit is"
+        "its client will never learn that the commit"
     } else {
-        "their clients never learn that the commits are"
+        "their clients will never learn that the commits"
     };
-    format!("{} ended: {whose} there", count_with_noun(sessions, "session"))
+    format!("{} ended: {whose} succeeded", count_with_noun(sessions, "session"))
 }

@@ -38,7 +38,7 @@ impl CommandHandler for SharedRowsCommand {
             .into_iter()
             .find(|subscription| subscription.state == SubscriptionState::Unseen)
         {
-            return Err(format!("{} does not answer", subscription.subscriber));
+            return Err(format!("{} isn't responding", subscription.subscriber));
         }
 
         let leads_to_third_group = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
@@ -61,7 +61,8 @@ impl CommandHandler for SharedRowsCommand {
                 let now = model.shared.now;
                 if let Some(subscription) = [a_to_b, b_to_a].into_iter().find(|s| !s.is_delivering(now)) {
                     return Err(format!(
-                        "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",
+                        "{} isn't receiving anything from {}, so no conflict would occur; `resolve {a} {b} keep {a}` \
+                         fixes an earlier conflict",
                         subscription.to, subscription.from
                     ));
                 }
@@ -75,7 +76,7 @@ impl CommandHandler for SharedRowsCommand {
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
         format!(
-            "Where rows of {} differ between {a} and {b}, what {other} has is discarded.",
+            "Where rows of {} differ between {a} and {b}, {other}'s version will be discarded.",
             self.table_name()
         )
     }

@@ -35,10 +35,13 @@ impl CommandHandler for SubscriptionCommand {
                 String::new()
             }
             Self::Leave(group) => format!(
-                "What the others write from then on never reaches {group}, and what {group} writes never reaches them."
+                "From then on, the other groups' writes won't reach {group}, and {group}'s writes won't reach them."
             ),
             Self::Skip { from, to } => {
-                format!("{to} skips a whole transaction of {from}: whatever else it changed is missing on {to} too.")
+                format!(
+                    "{to} will skip a whole transaction from {from}: whatever else it changed will be missing on \
+                     {to} too."
+                )
             }
         }
     }
@@ -131,7 +134,8 @@ impl CommandHandler for SubscriptionCommand {
             }
             (Self::Skip { from, to }, _) => {
                 let text = format!(
-                    "{to} skips that transaction of {from}. `diff {from} {to}` compares the shared items, `verify` the writer's rows"
+                    "{to} is skipping that transaction from {from}. `diff {from} {to}` compares the shared items, \
+                     `verify` the writer's rows"
                 );
                 (Tone::Warn, text)
             }
@@ -144,11 +148,11 @@ impl CommandHandler for SubscriptionCommand {
                 let back = if *one_way {
                     String::new()
                 } else {
-                    format!(", and {a} what {b} writes")
+                    format!(", and {a} gets {b}'s")
                 };
                 (
                     Tone::Good,
-                    format!("{b} gets what {a} writes from now on{back}; existing rows are not copied"),
+                    format!("{b} gets {a}'s writes from now on{back}; existing rows are not copied"),
                 )
             }
             (Self::Leave(group), OpOutput::Reconnected { missed, .. }) if !missed.is_empty() => {
@@ -183,7 +187,7 @@ impl CommandHandler for SubscriptionCommand {
             }
             (Self::DisableOnError(false), _) => (
                 Tone::Plain,
-                "a subscription now retries a change that it can't apply. One that is disabled already stays disabled"
+                "a subscription now retries a change that it can't apply. One that is already disabled stays disabled"
                     .to_owned(),
             ),
             (Self::Ddl(_), OpOutput::SchemaChanged(change)) => (
@@ -212,7 +216,7 @@ impl SubscriptionCommand {
             .and_then(|n| n.parse::<u32>().ok());
         if let Some(major @ ..16) = major_version {
             return Err(format!(
-                "groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
+                "groups on PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
             ));
         }
 
@@ -346,7 +350,7 @@ fn require_healthy_subscriptions(model: Model) -> ValidationResult {
         return Ok(());
     };
     Err(format!(
-        "{} does not receive the writes of {} now: `why {}` shows the cause and the next step",
+        "{} isn't receiving {}'s writes: `why {}` shows the cause and the next step",
         stopped.to, stopped.from, stopped.subscriber
     ))
 }
@@ -377,10 +381,10 @@ fn blocked_subscription<'a>(
     match (status.state, status.stuck_at) {
         (SubscriptionState::Failing | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
         (SubscriptionState::Failing | SubscriptionState::Disabled, None) => Err(format!(
-            "the log of {} does not show yet which transaction it can't apply",
+            "{}'s log doesn't yet show which transaction it can't apply",
             status.subscriber
         )),
-        _ => Err(format!("{to} applies what {from} writes: there is nothing to skip")),
+        _ => Err(format!("{to} is applying {from}'s writes: there is nothing to skip")),
     }
 }
 
@@ -408,15 +412,18 @@ fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
             "the conflict policy is off: a duplicate key stops replication. Other changes are applied, or skipped where their row is gone"
         }
         ConflictPolicy::LastWriter if servers > 2 => {
-            "of two writes to one row of replab.items the later stays, and the client of the other one is not notified. But among more than two servers an update can \
-             arrive before the row that it changes. It is skipped there, and the copies differ: `diff` shows that"
+            "when two writes change the same row of replab.items, the later one wins, and the losing client is not \
+             notified. But with more than two servers an update can arrive before the row that it changes. It is \
+             skipped there, and the copies differ: `diff` shows that"
         }
         ConflictPolicy::LastWriter => {
-            "of two writes to one row of replab.items the later stays, on every server. The other one is lost, and its client is not notified"
+            "when two writes change the same row of replab.items, the later one wins, on every server. The other one \
+             is lost, and its client is not notified"
         }
-        ConflictPolicy::Owners => "a row is changed only where it was created. Clients of other groups are refused",
+        ConflictPolicy::Owners => "a row can be changed only where it was created. Clients of other groups are refused",
         ConflictPolicy::FirstWriter => {
-            "where two servers each write a row once, the earlier write stays. If one writes before and after the other, the copies stay different"
+            "where two servers each write a row once, the earlier write wins. If one writes before and after the \
+             other, the copies stay different"
         }
     }
 }
@@ -433,7 +440,7 @@ fn describe_reconnect(model: Model, new_slots: &[GroupName], missed: &[(String, 
             .collect::<Vec<_>>()
             .join(", ");
         let text =
-            format!("not all subscriptions of {group} lead to {node}: {each}; `reconnect in {group}` tries again");
+            format!("not all of {group}'s subscriptions point to {node}: {each}; `reconnect in {group}` tries again");
         return (Tone::Bad, text);
     }
 

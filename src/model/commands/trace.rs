@@ -23,7 +23,7 @@ impl CommandHandler for TraceCommand {
         let end = LinkEnd::Node(server.name.clone());
         if server.is_standby() {
             return Err(format!(
-                "the clients write to {name}, which is a standby; `target primary` first"
+                "the clients are writing to {name}, which is a standby; `target primary` first"
             ));
         }
 
@@ -130,7 +130,7 @@ pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
         .filter(|earlier| earlier.outcome == TraceOutcome::Waiting)
     {
         earlier.elapsed_us = earlier.wait_us(now);
-        earlier.outcome = TraceOutcome::Unknown("the client left for the next trace".to_owned());
+        earlier.outcome = TraceOutcome::Unknown("the client moved on to the next trace".to_owned());
     }
 
     traces.push(trace);

@@ -31,7 +31,10 @@ impl CommandHandler for WatchCommand {
             Self::Query(query) => Started::Work(Action::Watch(query.clone())),
             Self::Off => {
                 model.shared.watch = None;
-                Started::Immediate("watch off: no query is watched".to_owned(), vec![Effect::Watch(None)])
+                Started::Immediate(
+                    "watch off: no query is being watched".to_owned(),
+                    vec![Effect::Watch(None)],
+                )
             }
         })
     }

@@ -74,7 +74,8 @@ fn require_disk_space(model: Model) -> ValidationResult {
     };
 
     Err(format!(
-        "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
+        "the nodes' data disk has only {} free, and the floor is {}: free some disk space, or restart with a lower \
+         `--disk-floor`",
         format_bytes(free),
         format_bytes(model.shared.disk_floor)
     ))
@@ -84,18 +85,18 @@ fn describe_command(model: Model, command: &WorkloadCommand) -> String {
     let plan = &model.writer.plan;
     let rate = match plan.rate {
         Rate::Max => "unthrottled".to_owned(),
-        Rate::PerSecond(n) => format!("{n} writes/s in all"),
+        Rate::PerSecond(n) => format!("{n} writes/s in total"),
     };
     let target_node = plan.target.as_ref().and_then(|name| model.node(name));
 
     match command {
         WorkloadCommand::Commit(level) => {
-            format!("{command}: new commits of the writer use synchronous_commit = {level}")
+            format!("{command}: the writer's new commits use synchronous_commit = {level}")
         }
         WorkloadCommand::Clients(_) | WorkloadCommand::Rate(_) => {
             format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client"))
         }
-        WorkloadCommand::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
+        WorkloadCommand::Pause => "pause: the writer is paused; writes in flight will still finish".to_owned(),
         WorkloadCommand::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
         WorkloadCommand::Write(_) if !target_node.is_some_and(Node::is_responding) => {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);
@@ -104,15 +105,15 @@ fn describe_command(model: Model, command: &WorkloadCommand) -> String {
             } else {
                 ""
             };
-            format!("{command}: {target} does not answer; the writes wait until {target}{or_another} takes them")
+            format!("{command}: {target} isn't responding; writes will wait until {target}{or_another} accepts them")
         }
         WorkloadCommand::Write(_) => command.to_string(),
         WorkloadCommand::Mix(None) => "mix off: every write inserts a row and changes no shared row".to_owned(),
         WorkloadCommand::Mix(Some(mix)) => {
             let changes = mix.updates + mix.deletes;
-            format!("{command}: every write inserts a row. {changes} of 100 also change, delete or add a shared row")
+            format!("{command}: every write inserts a row. {changes} in 100 also change, delete or add a shared row")
         }
-        WorkloadCommand::Readers(None) => "readers off: no client reads any more".to_owned(),
+        WorkloadCommand::Readers(None) => "readers off: the clients have stopped reading".to_owned(),
         WorkloadCommand::Readers(Some(plan)) => format!("{command}: {}", describe_readers(plan)),
         WorkloadCommand::Target(None) => "target primary: the writer follows the primary".to_owned(),
         WorkloadCommand::Target(Some(n)) => format!("target {n}: the writer stays on {n}, whatever happens"),
@@ -125,12 +126,12 @@ fn describe_readers(plan: &ReaderPlan) -> String {
         ReadRoute::Primary => "from the primary, wherever it is".to_owned(),
         ReadRoute::Standbys => "from the standbys in turn".to_owned(),
         ReadRoute::Nearest => "from the nearest server".to_owned(),
-        ReadRoute::Freshest => "from the standby that is least behind".to_owned(),
-        ReadRoute::Sticky => "from one standby each, and stay there".to_owned(),
-        ReadRoute::Token => "from the standbys, once these have the client's own last write".to_owned(),
+        ReadRoute::Freshest => "from the standby with the least lag".to_owned(),
+        ReadRoute::Sticky => "from one fixed standby each".to_owned(),
+        ReadRoute::Token => "from the standbys, once they have the client's own last write".to_owned(),
         ReadRoute::Node(name) => format!("from {name}"),
     };
-    let verb = if plan.clients == 1 { "reads" } else { "read" };
+    let verb = if plan.clients == 1 { "is reading" } else { "are reading" };
     let clients = match &plan.region {
         Some(region) => format!("{clients} in {region}"),
         None => clients,

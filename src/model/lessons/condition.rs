@@ -151,7 +151,7 @@ impl Condition {
             .take_while(is_sign_char)
             .collect();
         if COMPARISONS.iter().all(|(known, _)| *known != sign) {
-            return Some(format!("`{sign}` is no comparison; there are = != < <= > >= ~ !~"));
+            return Some(format!("`{sign}` is not a comparison; use one of = != < <= > >= ~ !~"));
         }
 
         let ordered = matches!(
@@ -258,7 +258,10 @@ impl FromStr for Condition {
 
 fn parse_value(quantity: &Quantity, value_text: &str) -> Result<QuantityValue, ConditionError> {
     if value_text.is_empty() {
-        return Err(ConditionError(format!("`{}` is compared with nothing", quantity.name)));
+        return Err(ConditionError(format!(
+            "`{}` needs a value to compare with",
+            quantity.name
+        )));
     }
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
         return Ok(QuantityValue::Text(value_text.trim_matches(['\'', '"']).to_owned()));
@@ -300,7 +303,7 @@ fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, Con
         format!("`{name}` needs a unit: {}", units::list_unit_names(known_units))
     } else {
         format!(
-            "`{unit:.12}` is no unit of `{name}`: use {}",
+            "`{unit:.12}` is not a unit of `{name}`: use {}",
             units::list_unit_names(known_units)
         )
     };
@@ -371,7 +374,7 @@ mod tests {
             ("waiting < 1.5", None),
             ("commits_per_s = 0.5", None),
             ("sql_value > 3", None),
-            ("sql_value >> 3", Some("`>>` is no comparison")),
+            ("sql_value >> 3", Some("`>>` is not a comparison")),
             ("log(p) ~ => x", None),
         ] {
             let lint = text.parse::<Condition>().unwrap().why_always_true_or_false();
@@ -387,11 +390,11 @@ mod tests {
             ("wating > 0", "did you mean `waiting`"),
             ("state = frozen", "state(s1)"),
             ("replay_lag(s1) > 5", "needs a unit: B, kB, MB, GB, TB"),
-            ("replay_lag(s1) > 5s", "no unit of `replay_lag`"),
+            ("replay_lag(s1) > 5s", "not a unit of `replay_lag`"),
             ("acked > many", "not a number"),
             ("acked > 5MB", "plain count"),
             ("state(S1) = down", "can't be a name"),
-            ("acked >", "compared with nothing"),
+            ("acked >", "needs a value to compare with"),
             ("state(s1) = frozn", "never `frozn`; did you mean `frozen`"),
             ("role(s1) = master", "`role` is one of primary, standby"),
             ("acked ~ 5", "`acked` is a number"),

@@ -86,8 +86,8 @@ fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName) {
 
 fn report_crash(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
-        "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are warned to \
-         expect a rollback, but what was flushed is committed"
+        "a server process on {name} was killed: PostgreSQL is ending all its sessions and recovering. Clients are \
+         warned to expect a rollback, but what was flushed is committed"
     );
     model.log(EntryKind::Crash(name.clone()), Tone::Bad, text);
     fault_log::record_crash(model, name);
@@ -112,12 +112,13 @@ fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, mut low: 
 
     let text = if shuts_down {
         format!(
-            "{name} shuts down, because it can't replay: {why}. `raise {name}` raises the setting and starts {name}"
+            "{name} is shutting down, because it can't replay: {why}. `raise {name}` raises the setting and starts \
+             {name}"
         )
     } else {
         format!(
-            "{name} has stopped replaying: {why}. PostgreSQL paused it; resumed, {name} would shut down. \
-             `raise {name}` (or `heal`) raises the setting and restarts {name}"
+            "{name} has stopped replaying: {why}. PostgreSQL paused it; if resumed, {name} would shut down. `raise \
+             {name}` (or `heal`) raises the setting and restarts {name}"
         )
     };
     model.log(EntryKind::SettingBelowPrimary(name.clone()), Tone::Bad, text);

@@ -47,12 +47,14 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
         Observation::Node(name, NodeObservation::State(state)) => lifecycle::on_state_change(model, &name, state),
         Observation::Node(name, NodeObservation::OutOfMemory(limit)) => {
             let text = format!(
-                "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. A lower `work_mem` or fewer clients need less"
+                "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. Lower \
+                 `work_mem` or use fewer clients"
             );
             model.log(EntryKind::OutOfMemory(name.clone()), Tone::Bad, text);
         }
         Observation::Node(name, NodeObservation::PortChanged { from, to }) => {
-            let text = format!("another program has port {from} of this machine: {name} listens on {to} from now on");
+            let text =
+                format!("another program is using port {from} on this machine: {name} listens on {to} from now on");
             model.log(EntryKind::PortChanged(name.clone()), Tone::Warn, text);
         }
         Observation::Node(_, NodeObservation::HostUnreachable(Some(why))) => {
@@ -62,7 +64,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             model.log(
                 EntryKind::HostReachability,
                 Tone::Good,
-                format!("connections of {name} reach this host again"),
+                format!("connections from {name} are reaching this host again"),
             );
         }
         Observation::Node(name, NodeObservation::Subscriptions(found)) => {
@@ -128,14 +130,14 @@ fn record_replay_pause(model: &mut ModelMut, name: &NodeName, was_paused: bool) 
 fn record_engine_status(model: &mut ModelMut, outage_reason: Option<String>) {
     match (outage_reason, model.shared.engine_down.take()) {
         (Some(why), None) => {
-            let text = format!("the engine stopped answering: {why}; showing the last known state");
+            let text = format!("the engine stopped responding: {why}; showing the last known state");
             model.shared.log(EntryKind::Engine, Tone::Bad, text);
             model.shared.engine_down = Some((model.shared.now, why));
         }
         (Some(why), Some((since, _))) => model.shared.engine_down = Some((since, why)),
         (None, Some((since, _))) => {
             let text = format!(
-                "the engine answers again after {}",
+                "the engine is responding again after {}",
                 format_seconds(model.shared.now.ms_since(since))
             );
             model.shared.log(EntryKind::Engine, Tone::Good, text);
@@ -205,7 +207,10 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
 
     model.ledger.had_sync_rule |= has_sync_rule;
     if was_reported && let Some((since, _)) = outage {
-        let text = format!("{name} answers again after {}", format_seconds(now.ms_since(since)));
+        let text = format!(
+            "{name} is responding again after {}",
+            format_seconds(now.ms_since(since))
+        );
         model.log(EntryKind::Reachability(name.clone()), Tone::Good, text);
     }
 
@@ -250,9 +255,11 @@ fn report_blocked_commits(model: &mut ModelMut) {
             let whom = model.view().required_standbys().describe();
             let server = model.write_target_name().map_or("the primary", NodeName::as_str);
             let commits = count_with_noun(waiting as u64, "commit");
-            let wait = singular_or_plural(waiting as u64, "waits", "wait");
-            let text =
-                format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
+            let are = singular_or_plural(waiting as u64, "is", "are");
+            let text = format!(
+                "{commits} {are} waiting for a synchronous standby ({whom}): committed on {server}, not \
+                     acknowledged"
+            );
             model.log(EntryKind::BlockedCommits(waiting), Tone::Warn, text);
             model.reported_waiting = waiting;
         }
@@ -260,7 +267,7 @@ fn report_blocked_commits(model: &mut ModelMut) {
             model.log(
                 EntryKind::BlockedCommits(0),
                 Tone::Good,
-                "no commit is blocked any more",
+                "commits are no longer blocked",
             );
             model.reported_waiting = 0;
         }
@@ -321,7 +328,7 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
         let (tone, text) = match status.link {
             LinkStatus::LastKnown { state, .. } if frozen => (
                 Tone::Warn,
-                format!("{name} is silent, and on {upstream} PostgreSQL still calls it \"{state}\""),
+                format!("{name} is silent, but PostgreSQL on {upstream} still calls it \"{state}\""),
             ),
             LinkStatus::LastKnown { .. } | LinkStatus::Disconnected if !upstream_answers => continue,
             LinkStatus::LastKnown { state, ms } => (
@@ -331,14 +338,14 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
                     format_seconds(ms)
                 ),
             ),
-            LinkStatus::Connected(Stream::Streaming) => (Tone::Good, format!("{name} streams from {upstream}")),
+            LinkStatus::Connected(Stream::Streaming) => (Tone::Good, format!("{name} is streaming from {upstream}")),
             LinkStatus::Disconnected if believes_connected => {
                 let text = format!(
-                    "{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't notified"
+                    "{upstream} gave up on {name} and closed the connection; because of the cut {name} isn't notified"
                 );
                 (Tone::Warn, text)
             }
-            LinkStatus::Disconnected => (Tone::Warn, format!("{name} is not connected to {upstream} any more")),
+            LinkStatus::Disconnected => (Tone::Warn, format!("{name} is no longer connected to {upstream}")),
             LinkStatus::Connected(_) | LinkStatus::Forked | LinkStatus::Unseen => continue,
         };
         model.log(EntryKind::LinkState(name.clone()), tone, text);
@@ -395,8 +402,8 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     };
 
     let text = format!(
-        "replab was stalled for {lasted}. Meanwhile it sampled no node, wrote nothing and carried nothing on its links: no \
-         node is to blame for that silence"
+        "replab was stalled for {lasted}. During that time it didn't sample, write or relay anything: no node is to \
+         blame for that silence"
     );
     if model.number == 0 {
         model.shared.log(EntryKind::Stalled, Tone::Warn, text);

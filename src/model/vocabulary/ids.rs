@@ -67,7 +67,7 @@ fn name_rule(text: &str) -> &'static str {
     if RESERVED.contains(&text) {
         "commands use that word"
     } else {
-        "use 1 to 32 of a-z, 0-9 and _, beginning with a letter"
+        "use 1 to 32 characters from a-z, 0-9 and _, beginning with a letter"
     }
 }
 

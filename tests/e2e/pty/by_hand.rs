@@ -124,7 +124,7 @@ const READ_REPLICAS: &[Detour] = &[
         &[
             Shell("s1", "pg_ctl promote"),
             Sees("s1 is a primary now"),
-            Sees("Two primaries accept writes"),
+            Sees("Two primaries are accepting writes"),
             Retry,
         ],
     ),
@@ -180,7 +180,7 @@ const SWITCHOVER: &[Detour] = &[
         &[
             Shell("s2", "pg_ctl promote"),
             Sees("s2 is a primary now"),
-            Sees("Two primaries accept writes"),
+            Sees("Two primaries are accepting writes"),
             Retry,
         ],
     ),
@@ -435,7 +435,7 @@ const DROPPED_TABLE: &[Detour] = &[
                 "r",
                 "pg_ctl stop; echo 'recovery_target_tim = 1' >> $PGDATA/postgresql.auto.conf; pg_ctl start",
             ),
-            Sees("the log of r says: configuration file"),
+            Sees("r's log says: configuration file"),
             Sees("empty $PGDATA and copy again"),
             Shell("r", "rm -r $PGDATA"),
         ],

@@ -77,7 +77,11 @@ fn suspend_and_resume() {
         });
         let text = terminal.text();
         let blamed = [
-            "is taken for dead",
+            "is presumed dead",
+            "no longer connected",
+            "isn't responding to SQL",
+            "isn't responding,",
+            "isn't responding:",
             "has not answered",
             "not connected",
             "does not answer",

@@ -232,7 +232,7 @@ fn restore_reaches_the_first_missing_segment_after_the_newest_backup() {
         ),
         (
             with_backup(gap(), "early", 1, 1),
-            "restorable up to 0/100000, where the archive has a hole; how many acknowledged writes are newer is unknown",
+            "restorable up to 0/100000, where the archive has a hole; the number of newer acknowledged writes is unknown",
         ),
     ] {
         let mut lab = lab_with_six_segments();

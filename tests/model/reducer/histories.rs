@@ -180,7 +180,7 @@ fn node_on_another_history_is_not_elected() {
     lab.done(lab.model.shared.next_op - 1, Err("no".into()));
     lab.command("promote c");
     let doubt = &lab.model.shared.ops.values().last().unwrap().unsafe_election;
-    assert_eq!(doubt.as_deref(), Some("c is on another history than s2"));
+    assert_eq!(doubt.as_deref(), Some("c has diverged from s2"));
 }
 
 /// Any sample may be late, so what a handover itself proves counts.

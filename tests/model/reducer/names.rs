@@ -339,7 +339,7 @@ fn commits_return_when_a_namesake_confirms() {
         let (words, needs, held) = commit_status(&all_frozen("FIRST 1 (s1)", &senders));
         assert!(words.starts_with(lead), "{words}");
         assert_eq!(
-            words.contains("s1 is silent but still counts as connected, so commits wait"),
+            words.contains("s1 is silent but still counts as connected, so commits will wait"),
             is_held,
             "{words}"
         );
@@ -388,7 +388,7 @@ fn commits_return_when_an_external_receiver_confirms() {
     p.senders[0].replay = None;
     lab.observe("p", p);
     let (words, needs, held) = commit_status(&lab);
-    assert!(words.contains("recv replays nothing, so commits wait."), "{words}");
+    assert!(words.contains("recv isn't replaying, so commits will wait."), "{words}");
     assert_eq!((needs.as_str(), held), ("recv", true));
     let mut p = fed("FIRST 1 (recv)", &[("recv", 99, "sync", 100)], SLOTS);
     p.senders[0].reply_age_us = Some(20_000_000);
@@ -396,7 +396,7 @@ fn commits_return_when_an_external_receiver_confirms() {
     assert!(
         commit_status(&lab)
             .0
-            .contains("recv is silent but still counts as connected, so commits wait"),
+            .contains("recv is silent but still counts as connected, so commits will wait"),
         "{}",
         commit_status(&lab).0
     );
@@ -414,7 +414,7 @@ fn receiver_that_never_flushes_does_not_count() {
     p.senders[1].flush = None;
     lab.observe("p", p);
     let (words, needs, held) = commit_status(&lab);
-    assert!(words.contains("s1 does not answer: commits wait."), "{words}");
+    assert!(words.contains("s1 isn't responding: commits will wait."), "{words}");
     assert!(
         !words.contains("called s1"),
         "a connection that confirms nothing voids no guarantee: {words}"

@@ -158,7 +158,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
     assert_refused(
         &mut harness,
         "rejoin c rewind",
-        "timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
+        "timeline 2 of s1 and timeline 2 of s2 are two histories with the same number",
     )
     .await;
 
@@ -187,7 +187,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
             .fallback_reason
             .as_ref()
             .unwrap()
-            .contains("two histories with one number")
+            .contains("two histories with the same number")
     );
 
     for standby in ["c", "d", "p", "s2"] {

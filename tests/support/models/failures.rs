@@ -141,7 +141,7 @@ pub fn waiting_election() -> Lab {
         150.0,
         Actor::User,
         Tone::Plain,
-        "stop s2: s2 is shut down cleanly",
+        "stop s2: s2 was shut down cleanly",
         &[],
     );
     let mut model = after_a_kill(model, WAL - 600, WAL - (40 << 20));

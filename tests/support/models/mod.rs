@@ -563,7 +563,7 @@ pub fn slots() -> Lab {
     };
     fill_ledger(&mut model, ACKED, 0, 0);
     history(&mut model, 42.4, false);
-    let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is paused. Free disk space, \
+    let low = "only 700.0 MB is free on the nodes' data disk, below the floor of 1.0 GB: the writer is paused. Free disk space, \
                or remove slots and nodes that keep WAL; it resumes automatically";
     log(&mut model, 150.0, Actor::Lab, Tone::Bad, low, &[]);
     model

@@ -60,7 +60,7 @@ pub(crate) fn on_segment_restored(model: &mut ModelMut, name: &NodeName, segment
         model.log(
             EntryKind::WalFromArchive(name.clone()),
             Tone::Plain,
-            format!("{name} gets WAL from the archive, by its restore_command"),
+            format!("{name} is getting WAL from the archive, through its restore_command"),
         );
     }
 }
@@ -117,7 +117,7 @@ fn enforce_limit(model: &mut ModelMut) -> FollowUp {
         model.log(
             EntryKind::HeartbeatTurnedOff,
             Tone::Warn,
-            "with archive_timeout the heartbeat alone would fill the disk: it is turned off",
+            "with archive_timeout the heartbeat alone would fill the disk, so it was turned off",
         );
         follow_up.command = Some(LabCommand::Heartbeat(false).into());
     }
@@ -174,14 +174,14 @@ impl Model<'_> {
         let mut lines = Vec::new();
         if self.has_archive() || !self.archive.store.backups.is_empty() {
             lines.push(format!(
-                "the servers have the archive and the backups in {store}; nothing limits their size from now on"
+                "the servers keep the archive and the backups in {store}; nothing limits their size from now on"
             ));
         }
 
         let is_broken = |node: &&Node| node.archive_command() == Some(CommandKind::Broken);
         let still_fails = |node: &Node| {
             format!(
-                "{} still can't archive, so its pg_wal grows: correct the directory in its archive_command",
+                "{} still can't archive, so its pg_wal is growing: correct the directory in its archive_command",
                 node.name
             )
         };
@@ -189,7 +189,7 @@ impl Model<'_> {
 
         if self.archive.is_full {
             lines.push(format!(
-                "the archive is full, so pg_wal grows: remove {store}/wal/.full to continue archiving"
+                "the archive is full, so pg_wal is growing: remove {store}/wal/.full to continue archiving"
             ));
         }
         lines

@@ -181,13 +181,13 @@ impl Restorable {
         };
 
         let hole = match self.missing_history {
-            Some(id) => format!(", where the archive lacks {id:08X}.history"),
+            Some(id) => format!(", where the archive is missing {id:08X}.history"),
             None if self.ends_at_hole => ", where the archive has a hole".to_owned(),
             None => String::new(),
         };
 
         let newer = match self.newer_writes {
-            None => "how many acknowledged writes are newer is unknown".to_owned(),
+            None => "the number of newer acknowledged writes is unknown".to_owned(),
             Some(0) => "no acknowledged write is newer".to_owned(),
             Some(count) => {
                 let about = if self.is_exact { "" } else { "about " };
@@ -206,8 +206,8 @@ pub(crate) fn describe_missing_history(group: &Group, missing: u32) -> String {
     let sample = group.primary_node().and_then(|node| node.sample.as_ref());
     let current = sample.map_or(missing, |sample| sample.timeline);
     format!(
-        "the archive lacks {missing:08X}.history, and PostgreSQL's search for the newest timeline stops there. Restore with \
-         `timeline {current}`, or copy that file from a server's pg_wal"
+        "the archive is missing {missing:08X}.history, and PostgreSQL's search for the newest timeline stops there. \
+         Restore with `timeline {current}`, or copy that file from a server's pg_wal"
     )
 }
 

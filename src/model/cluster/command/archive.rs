@@ -48,7 +48,9 @@ pub enum ArchiveAction {
 
 spellings! {
     ArchiveCommand;
-    "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]" "the WAL archive: set archive_mode, end a segment, let a standby read from it, or inject a fault; alone, what it has" by parse_limit:
+    "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]"
+        "the WAL archive: set archive_mode, end a segment, let a standby read from it, or inject a fault; with no \
+         argument, show its contents" by parse_limit:
         [] => Status;
         [mode] => Mode(mode);
         ["switch"] => Switch;

@@ -11,7 +11,10 @@ pub struct CompareCommand(pub ComparisonSubject);
 
 spellings! {
     CompareCommand;
-    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for" by parse_subject:
+    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and \
+         three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what \
+         replication sends for 1,000 rows; rules: what each rule costs and protects; regions: how long clients in \
+         each region wait" by parse_subject:
     display {
         Self(subject) => ("compare {subject}"),
     }

@@ -25,11 +25,11 @@ spellings! {
     "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| parse_fault_command(LinkFaultKind::Cut, a)):
     "isolate" "A" "cut every link of a node, its clients' too":
         [(end..)] => Inject(LinkFaultKind::Cut, LinkSelector::Of(end));
-    "refuse" "A B | A -> B" "refuse connections: open ones are reset, new ones as they come" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
+    "refuse" "A B | A -> B" "refuse connections: open ones are reset, and so are new ones" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
     "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by parse_slow:
     "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by parse_throttle:
     "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by parse_expire:
-    "heal" "[A | A B | A -> B]" "heal the faults of a node's links, of one link, or all faults":
+    "heal" "[A | A B | A -> B]" "heal a node's links, one link, or all faults":
         [] => HealAll;
         [(which..)] => Heal(which);
     display {

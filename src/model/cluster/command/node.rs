@@ -68,12 +68,13 @@ spellings! {
         [node] => PowerAction(PowerAction::Freeze, node);
     "thaw" "NODE" "resume a frozen node":
         [node] => PowerAction(PowerAction::Thaw, node);
-    "raise" "NODE" "raise the settings of a standby that must not be lower than its primary's (max_connections and four more), and restart it":
+    "raise" "NODE" "raise a standby's settings that must not be lower than its primary's (max_connections and four \
+         more), and restart it":
         [node] => Raise(node);
     "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)":
         ["pause" node] => PauseReplay(node);
         ["resume" node] => ResumeReplay(node);
-    "set" "NAME VALUE [on NODE]" "change a setting that a reload can change, on one node or on all" by parse_set:
+    "set" "NAME VALUE [on NODE]" "change a setting that only needs a reload, on one node or on all" by parse_set:
     "files" "NODE" "show which lines of a server's files differ from PostgreSQL's defaults, and what each means":
         [node] => Files(node);
     "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node" by parse_file_command:

@@ -65,7 +65,7 @@ impl Argument for EtcdMembers {
         match text.parse() {
             Ok(number @ 1..=3) => Ok(Self::One(number)),
             _ if text == "all" => Ok(Self::All),
-            _ => Err("a member of etcd is 1, 2, 3 or all".to_owned()),
+            _ => Err("the etcd member must be 1, 2, 3 or all".to_owned()),
         }
     }
 }
@@ -130,9 +130,9 @@ spellings! {
         ["pause"] => Pause;
         ["resume"] => Resume;
         [action node] => Patroni(action, node);
-    "postgres" "kill|freeze|thaw NODE" "act on a node's PostgreSQL alone, while its Patroni runs (needs --patroni)":
+    "postgres" "kill|freeze|thaw NODE" "act on a node's PostgreSQL alone, while its Patroni keeps running (needs --patroni)":
         [action node] if matches!(action, Kill | Freeze | Thaw), "only Patroni stops and starts PostgreSQL" => Postgres(action, node);
-    "etcd" "kill|stop|start|freeze|thaw N|all" "act on one member of etcd, or on all (needs --patroni)":
+    "etcd" "kill|stop|start|freeze|thaw N|all" "act on one etcd member, or on all (needs --patroni)":
         [action members] => Etcd(action, members);
     "watchdog" "on | off" "let a watchdog kill a leader whose Patroni has stopped working (needs --patroni)":
         ["on"] => Watchdog(true);

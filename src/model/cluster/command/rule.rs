@@ -16,9 +16,9 @@ spellings! {
     RuleCommand;
     "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload":
         [(rule..)] => Sync(rule);
-    "cancel" "" "cancel the commits that wait for a standby (they stay committed on the primary)":
+    "cancel" "" "cancel the commits that are waiting for a standby (they stay committed on the primary)":
         [] => Cancel;
-    "terminate" "" "end the sessions whose commits wait for a standby":
+    "terminate" "" "end the sessions whose commits are waiting for a standby":
         [] => Terminate;
 }
 

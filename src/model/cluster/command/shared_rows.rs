@@ -34,8 +34,8 @@ spellings! {
     "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
         [a b] => Rehearse([a, b]);
     "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows":
-        [a b "keep" keep] if [&a, &b].contains(&&keep), "the group to keep is one of the two that are compared" => Resolve { sides: [a, b], keep, table: None };
-        [a b "keep" keep table] if [&a, &b].contains(&&keep), "the group to keep is one of the two that are compared" => Resolve { sides: [a, b], keep, table: Some(table) };
+        [a b "keep" keep] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: None };
+        [a b "keep" keep table] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: Some(table) };
 }
 
 impl SharedRowsCommand {

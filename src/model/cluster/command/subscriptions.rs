@@ -29,7 +29,7 @@ spellings! {
     SubscriptionCommand;
     "reconnect" "" "connect a group's subscriptions to its current primary":
         [] => Reconnect;
-    "skip" "FROM TO" "let TO skip the whole transaction of FROM that TO can't apply":
+    "skip" "FROM TO" "let TO skip the whole transaction from FROM that TO can't apply":
         [from to] => Skip { from, to };
     "join" "GROUP GROUP [one-way] [origin any]" "subscribe two groups to each other's new writes; one-way: only the second subscribes; origin any: forwarded writes, too":
         [a b] => Join { sides: [a, b], one_way: false, forwards: false };

@@ -37,24 +37,26 @@ const WRITES: std::ops::RangeInclusive<u32> = 1..=1_000_000;
 
 spellings! {
     WorkloadCommand;
-    "commit" "off | local | remote_write | on | remote_apply" "set synchronous_commit of the writer":
+    "commit" "off | local | remote_write | on | remote_apply" "set the writer's synchronous_commit":
         [(level..)] => Commit(level);
     "clients" "N" "set the number of writing clients (0 to 64)":
         [n] if n <= 64, "there can be 64 clients at most" => Clients(n);
     "rate" "N | max" "set the total writes per second; max: unthrottled":
         ["max"] => Rate(Rate::Max);
-        [n] if WRITES.contains(&n), "the rate is from 1 to 1000000; `pause` stops the writer" => Rate(Rate::PerSecond(n));
+        [n] if WRITES.contains(&n), "the rate must be from 1 to 1000000; `pause` stops the writer" => Rate(Rate::PerSecond(n));
     "pause" "" "pause the writer once its in-flight writes finish":
         [] => Pause;
     "resume" "" "resume the writer":
         [] => Resume;
     "write" "[N]" "one write now, or a burst of N":
         [] => Write(1);
-        [n] if WRITES.contains(&n), "a burst has 1 to 1000000 writes" => Write(n);
+        [n] if WRITES.contains(&n), "a burst must have 1 to 1000000 writes" => Write(n);
     "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100":
         ["off"] => Mix(None);
         [(mix..)] => Mix(Some(mix));
-    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in REGION] | off" "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in REGION: the clients are there":
+    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in REGION] | off"
+        "N clients read; the lab counts the acknowledged writes that each read misses. sticky: each stays on one \
+         standby; token: a read waits for the client's own last write; in REGION: the clients are there":
         ["off"] => Readers(None);
         [(plan..)] => Readers(Some(plan));
     "target" "primary | NODE" "the writer follows the primary, or stays on one node":

@@ -75,12 +75,13 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     let (tone, text) = match &to {
         Some(host) => (
             Tone::Warn,
-            format!("this group has no running server. The writes of {clients} now go to {host}"),
+            format!("this group has no running server. Writes from {clients} now go to {host}"),
         ),
-        None if takes_writes(group.view()) => {
-            (Tone::Good, format!("the primary accepts the writes of {clients} again"))
-        }
-        None => (Tone::Warn, format!("no group accepts the writes of {clients} now")),
+        None if takes_writes(group.view()) => (
+            Tone::Good,
+            format!("the primary is accepting writes from {clients} again"),
+        ),
+        None => (Tone::Warn, format!("no group is accepting writes from {clients} now")),
     };
     group.log(EntryKind::WriterTarget, tone, text);
     group.writer.away = to;

@@ -98,8 +98,8 @@ impl FailoverCause {
         match self {
             Self::Refused => "closed its connections and refuses new ones",
             Self::Silent => "has been silent for the whole timeout",
-            Self::CutOff => "answers, but all standbys have lost contact with it",
-            Self::Ordered => "is replaced on request",
+            Self::CutOff => "is responding, but all standbys have lost contact with it",
+            Self::Ordered => "is being replaced on request",
             Self::LeaseExpired => "has lost the leader key, because its lease has expired",
             Self::LeaseSkipped => "has lost the leader key, because the lab has skipped its lease",
             Self::KeyReleased => "has released the leader key",

@@ -21,7 +21,7 @@ pub fn record_unrepointed_standbys(
     missed: &[(NodeName, String)],
 ) {
     if let Some((_, why)) = missed.iter().find(|(name, _)| name == old) {
-        let text = format!("{old} is no primary any more, but doesn't stream yet: {why}");
+        let text = format!("{old} is no longer a primary, but isn't streaming yet: {why}");
         model.log(EntryKind::LateStandby, Tone::Warn, text);
     }
 
@@ -30,18 +30,18 @@ pub fn record_unrepointed_standbys(
             (Some((_, why)), _) => why.as_str(),
             (None, Some(node)) if node.is_frozen() => "it is frozen",
             (None, Some(node)) if node.is_down() => "it is down",
-            (None, _) => "it didn't answer",
+            (None, _) => "it didn't respond",
         };
 
         let source = model.node(&name).and_then(Node::source);
         if source.is_some_and(|source| source.peer.node.as_ref() == Some(new)) {
-            let text = format!("{name} is repointed to {new}, but doesn't stream yet: {why}");
+            let text = format!("{name} was repointed to {new}, but isn't streaming yet: {why}");
             model.log(EntryKind::LateStandby, Tone::Warn, text);
             roles::set_upstream(model, &name, Some(new));
             continue;
         }
 
-        let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
+        let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it responds");
         model.log(EntryKind::LateStandby, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());
     }

@@ -102,7 +102,7 @@ impl HistoryPair {
         };
 
         Some(format!(
-            "{own}{} and {other}{} are two histories with one number",
+            "{own}{} and {other}{} are two histories with the same number",
             later(own, other),
             later(other, own)
         ))
@@ -378,7 +378,7 @@ mod tests {
     /// The same numbers in both, at the end or before it: `pg_rewind` takes the numbers for the histories.
     #[test]
     fn detects_timeline_id_collision_anywhere_in_history() {
-        let two = "timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
+        let two = "timeline 2 of s1 and timeline 2 of s2 are two histories with the same number";
         for (node, source) in [
             (&[0, 1][..], &[0, 2][..]),
             (&[0, 1], &[0, 2, 3]),

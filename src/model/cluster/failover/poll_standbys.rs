@@ -78,9 +78,9 @@ pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
 
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
     let then = if cause == FailoverCause::CutOff {
-        "a failover begins"
+        "starting a failover"
     } else {
-        "it is taken for dead"
+        "it is presumed dead"
     };
 
     model.log(
@@ -183,7 +183,7 @@ fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
 fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
     if let Some(old) = model.primary_node().filter(|node| node.is_responding()) {
         let text = format!(
-            "{} still answers, so it is fenced: killed before a standby is promoted",
+            "{} is still responding, so it is being fenced: killed before a standby is promoted",
             old.name
         );
         model.log(EntryKind::Fencing, Tone::Warn, text);
@@ -254,7 +254,7 @@ fn obsolete_election_reason(model: Model, id: OpId) -> Option<String> {
     let election = model.handovers.last().filter(|h| h.op == id)?;
     let primary = model.primary.as_ref()?;
     if election.old.as_ref() != Some(primary) {
-        return Some(format!("{primary} has become the primary meanwhile"));
+        return Some(format!("{primary} has become the primary in the meantime"));
     }
     (!election.waits_for.is_empty() && is_old_primary_back(model, election)).then(|| format!("{primary} is back"))
 }
@@ -496,7 +496,7 @@ pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Op
         JournalEntry::new(
             EntryKind::Command(command.clone()),
             Tone::Plain,
-            format!("{command}: the election continues with the standbys that answer"),
+            format!("{command}: the election continues with the standbys that are responding"),
         )
         .by(origin.into()),
     );
@@ -510,7 +510,7 @@ fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, who
     if waited_for.as_ref() != Some(&whom) {
         let whom = whom.join(", ");
         let text = format!(
-            "the election waits for {whom}: {progress_text}; without them acknowledged writes could be lost{hint}"
+            "the election is waiting for {whom}: {progress_text}; without them acknowledged writes could be lost{hint}"
         );
         model.log(EntryKind::ElectionWaits, Tone::Warn, text);
     }
@@ -518,7 +518,7 @@ fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, who
 
 fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss_risk: Option<&str>) -> String {
     let positions = joined(answers.iter().map(|a| format!("{} at {}", a.node, a.wal)), ", ");
-    let mut text = format!("{node} is elected ({positions})");
+    let mut text = format!("{node} was elected ({positions})");
     text += &describe_delays(model, answers, node);
     if let Some(why) = loss_risk {
         text += &format!("; acknowledged writes may be lost: {why}");
@@ -528,7 +528,9 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
         && let Some(sender) = model.foreign_senders(old).first()
     {
         let other = &sender.name;
-        text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
+        text += &format!(
+            "; a connection called {other} counted too, and {node} may be missing writes that only it confirmed"
+        );
     }
     text
 }

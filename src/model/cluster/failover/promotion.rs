@@ -103,7 +103,7 @@ fn carry_over_guarantees(model: &mut ModelMut, name: &NodeName, mut loss_risk: O
     let is_covered = model.rule_coverage.take_election_coverage();
     if take_was_forced(model, name) {
         loss_risk = Some(format!(
-            "a manual failover promoted {name}, which was no synchronous standby"
+            "a manual failover promoted {name}, which was not a synchronous standby"
         ));
     } else if model.has_synchronous_patroni() {
         if model.has_strict_patroni() {

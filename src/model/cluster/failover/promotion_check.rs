@@ -60,14 +60,15 @@ impl Group {
         if !standbys.is_empty() {
             let names = joined(standbys.iter().map(|(n, _)| n), " and ");
             let prediction = format!(
-                "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind discards them."
+                "If {chosen} is promoted, it will be missing these changes, and {names} can't follow {chosen} until \
+                 a rewind discards them."
             );
             warning = warning.then(Sentences::spoiler(Spoiler::Prediction, prediction));
         }
 
         if let Some(target) = self.node(chosen).and_then(Node::recovery_target) {
             warning = warning.then(format!(
-                "{chosen} replays no WAL after its recovery target ({target}), even if it has received it."
+                "{chosen} won't replay WAL past its recovery target ({target}), even if it has received it."
             ));
         }
 
@@ -87,8 +88,8 @@ impl Group {
                 "runs"
             };
             warning = warning.then(format!(
-                "{p} is a primary that {state}, and ahead of {chosen} by {}. {chosen} will lack that, and {p} stays a second primary until it \
-                 is fenced.",
+                "{p} is a primary that {state}, and ahead of {chosen} by {}. {chosen} will be missing that WAL, and \
+                 {p} will remain a second primary until it is fenced.",
                 format_lead(bytes)
             ));
         }
@@ -109,7 +110,7 @@ impl Group {
             && standby_position.is_none()
             && self.has_other_history_than_primary(promoted)
         {
-            return Some(format!("{chosen} is on another history than {primary}"));
+            return Some(format!("{chosen} has diverged from {primary}"));
         }
 
         if promoted.reached_target && promoted.setup().is_some_and(|setup| setup.recovery_target.is_some()) {
@@ -161,7 +162,7 @@ impl Group {
     ) -> (Tone, String) {
         let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
         let twin = self.node_with_same_timeline_id(node).map_or(String::new(), |other| {
-            format!(" ({other} started another timeline {timeline}: two histories with one number)")
+            format!(" ({other} started another timeline {timeline}: two histories with the same number)")
         });
         let rule = if sync_standby_names.is_empty() {
             "without a synchronous rule".to_owned()

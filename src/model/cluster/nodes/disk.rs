@@ -34,8 +34,8 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
     if !lab.shared.disk_low && free < lab.shared.disk_floor {
         lab.shared.disk_low = true;
         let text = format!(
-            "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is paused. \
-             Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
+            "only {left} is free on the nodes' data disk, below the floor of {floor}: the writer is paused. Free \
+             disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
         lab.shared.log(EntryKind::DiskFloor, Tone::Bad, text);
     } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
@@ -43,7 +43,7 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
         lab.shared.log(
             EntryKind::DiskFloor,
             Tone::Good,
-            format!("{left} are free again: the writer resumes"),
+            format!("{left} is free again: the writer is resuming"),
         );
     } else {
         return Vec::new();
@@ -76,8 +76,8 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
     }
 
     let text = format!(
-        "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
-         there. Free disk space, or remove slots and nodes that keep WAL"
+        "{name}'s data disk is full (No space left on device): {name} can't write anything more, so writes are \
+         failing there. Free disk space, or remove slots and nodes that keep WAL"
     );
     model.log(EntryKind::DiskFull(name.clone()), Tone::Bad, text);
 }

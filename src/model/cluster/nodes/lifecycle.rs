@@ -96,7 +96,7 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
     let (tone, text) = match request {
         _ if is_at_target => (
             Tone::Warn,
-            format!("{name} has shut down at its recovery target, and does so again at each start"),
+            format!("{name} has shut down at its recovery target, and will do so again at every start"),
         ),
         _ if !may_be_asked => {
             let how = exit.code.map_or(String::new(), |code| format!(" (exit code {code})"));
@@ -109,7 +109,7 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
         ),
         Some(request) if request.mode == "immediate" => (
             Tone::Warn,
-            format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"),
+            format!("{name} was shut down by hand, in immediate mode: its next start will recover from WAL"),
         ),
         Some(_) => (Tone::Warn, format!("{name} was shut down cleanly, by hand")),
         None if is_back => (Tone::Warn, format!("{name} was down for a moment")),

@@ -63,7 +63,7 @@ impl Topology {
         let initial = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting);
         if has_standbys && let Some((_, least)) = initial {
             let why =
-                "replab's servers start with that, and PostgreSQL starts no standby with less than its primary had";
+                "replab's servers start with that, and PostgreSQL won't start a standby with less than its primary had";
             return Some((*least, why.to_owned()));
         }
 

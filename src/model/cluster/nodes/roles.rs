@@ -208,15 +208,15 @@ fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>
             let text = format!("{name} is set to follow {upstream}, as application_name {application_name}, {slot}");
             return (Tone::Plain, text);
         }
-        (None, Some(other)) if other == name => format!("its primary_conninfo leads to {name} itself"),
-        (None, Some(other)) => format!("its primary_conninfo leads to {other}, which is not in its cluster"),
+        (None, Some(other)) if other == name => format!("its primary_conninfo points to {name} itself"),
+        (None, Some(other)) => format!("its primary_conninfo points to {other}, which is not in its cluster"),
         (None, None) if peer.address.is_empty() => "it has no primary_conninfo".to_owned(),
         (None, None) => format!(
             "its primary_conninfo names {}, which is unknown to the lab",
             peer.address
         ),
     };
-    (Tone::Warn, format!("{name} is a standby of no node: {problem}"))
+    (Tone::Warn, format!("{name} is a standby with no upstream: {problem}"))
 }
 
 /// Updates the lab's primary: it is the node that was promoted last. If that one is a standby again, the first other
@@ -243,7 +243,7 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
         model.log(
             EntryKind::PrimaryChanged,
             Tone::Warn,
-            format!("{name} accepts writes, and becomes the lab's primary"),
+            format!("{name} is accepting writes, and is now the lab's primary"),
         );
         return promotion::become_primary(
             model,
@@ -288,7 +288,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
     }
 
     let loss_risk = match &model.primary {
-        Some(old) if seen.diverged => Some(format!("{name} is on another history than {old}")),
+        Some(old) if seen.diverged => Some(format!("{name} has diverged from {old}")),
         Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position)),
         None => Some(format!("{name} became the primary without an election")),
     };

@@ -43,7 +43,7 @@ impl Shared {
     /// Whether this session may run a statement on this node now; the error says why not.
     pub(crate) fn check_session(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
         match self.sessions.get(name) {
-            Some(s) if s.op.is_some() => Err(format!("session {name} still runs its last statement")),
+            Some(s) if s.op.is_some() => Err(format!("session {name} is still running its last statement")),
             Some(s) if s.is_open() && s.node != *node => Err(format!("session {name} is on {}, not on {node}", s.node)),
             _ => Ok(()),
         }
@@ -135,4 +135,5 @@ impl Lab {
 }
 
 /// How a session may be named.
-pub const SESSION_NAME_RULE: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, beginning with a letter, and no word of the commands (client, all, off, ...)";
+pub const SESSION_NAME_RULE: &str = "a session's name must be 1 to 32 characters from a-z, 0-9 and _, beginning with \
+     a letter, and not a command keyword (client, all, off, ...)";

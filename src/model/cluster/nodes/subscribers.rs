@@ -202,7 +202,7 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
 
     for was in old.subscriptions.iter().filter(|was| !view.is_planned(was)) {
         if !view.unplanned_subscriptions(node).any(|row| is_same(was, row)) {
-            entries.push(format!("the subscription {} on {name} is dropped", was.name));
+            entries.push(format!("the subscription {} on {name} was dropped", was.name));
         }
     }
 

@@ -100,7 +100,7 @@ fn on_lease_ended(model: &mut ModelMut, lease: &Lease, candidates: Vec<NodeName>
     });
     let text = if kind == HandoverKind::Failover(FailoverCause::KeyReleased) {
         // The lab can't see whether its Patroni has deleted the key, or somebody else.
-        format!("the leader key of {old} was deleted before its lease ended: there is no leader")
+        format!("{old}'s leader key was deleted before its lease ended: there is no leader")
     } else {
         format!("{old} {}: there is no leader", cause.description())
     };
@@ -140,7 +140,7 @@ pub(super) fn record_handover(model: &mut ModelMut) {
         let stay_behind = !model.writer.writes_to(&primary) && model.view().clients_are_served();
         if stay_behind && let Some(target) = &model.writer.plan.target {
             let text =
-                format!("the clients stay on {target}: their sessions are open, and it acknowledges their writes");
+                format!("the clients stay on {target}: their sessions are open, and it is acknowledging their writes");
             model.log(EntryKind::ClientsStayBehind, Tone::Bad, text);
         }
 

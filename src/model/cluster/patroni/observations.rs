@@ -190,7 +190,7 @@ fn describe_changes(old: &DynamicConfig, new: &DynamicConfig) -> Vec<String> {
 
     match (old.is_paused, new.is_paused) {
         (false, true) => {
-            changes.push("the cluster is paused: no failover comes, and no server is restarted".to_owned());
+            changes.push("the cluster is paused: Patroni won't fail over or restart any server".to_owned());
         }
         (true, false) => changes.push("the cluster is no longer paused".to_owned()),
         _ => {}
@@ -214,7 +214,7 @@ fn on_watchdog(model: &mut ModelMut, name: &NodeName, event: WatchdogEvent) {
     }
 
     if let WatchdogEvent::Fired { timeout_s } = event {
-        let text = format!("the watchdog of {name} got no keepalive for {timeout_s} s, and kills the whole node");
+        let text = format!("{name}'s watchdog got no keepalive for {timeout_s} s, and is killing the whole node");
         model.log(EntryKind::WatchdogFired(name.clone()), Tone::Warn, text);
     }
 }

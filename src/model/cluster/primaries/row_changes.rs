@@ -45,7 +45,7 @@ impl FromStr for WriteMix {
             _ => return Err("write three shares, and optionally the rows, as in `60/30/10 over 100 rows`".to_owned()),
         };
         let rows = rows.filter(|rows| (1..=MAX_ROWS).contains(rows));
-        let rows = rows.ok_or_else(|| format!("the number of rows is from 1 to {MAX_ROWS}"))?;
+        let rows = rows.ok_or_else(|| format!("the number of rows must be from 1 to {MAX_ROWS}"))?;
 
         let share = |part: &str| part.parse::<u32>().ok().filter(|n| *n <= 100);
         let percentages: Option<Vec<u32>> = shares.split('/').map(share).collect();
@@ -157,7 +157,7 @@ impl ContentionResult {
         };
         let done = format!("{a} and {b} changed the same {rows}, {one} and {other} times{refused}");
         let lost = match lost {
-            0 => "No change is lost".to_owned(),
+            0 => "No change was lost".to_owned(),
             n => format!("{n} of these {all} changes lost a conflict, and no client got an error"),
         };
         let mut sentences = vec![done, lost];

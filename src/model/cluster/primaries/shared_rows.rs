@@ -232,7 +232,7 @@ impl DiffResult {
                     count_with_noun(self.identical, "row")
                 ),
                 n => unknown(&format!(
-                    "rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again"
+                    "rows are still changing ({n}). `pause by {a}` and `pause by {b}`, then `diff` again"
                 )),
             },
             [false, false] => unknown("neither has what the other wrote"),
@@ -331,7 +331,7 @@ impl ConflictOutcome {
             ", ",
         );
         let counters = if !self.counts {
-            "PostgreSQL before 18 counts no conflicts".to_owned()
+            "PostgreSQL before 18 doesn't count conflicts".to_owned()
         } else if counted.is_empty() {
             "PostgreSQL counted no conflict".to_owned()
         } else {
@@ -344,8 +344,8 @@ impl ConflictOutcome {
                     "replication has stopped in both directions: neither {a} nor {b} can apply what the other wrote"
                 )
             }
-            [true, false] => format!("{a} can't apply what {b} wrote, and receives no further changes from it"),
-            [false, true] => format!("{b} can't apply what {a} wrote, and receives no further changes from it"),
+            [true, false] => format!("{a} can't apply what {b} wrote, and is receiving no further changes from it"),
+            [false, true] => format!("{b} can't apply what {a} wrote, and is receiving no further changes from it"),
             [false, false] => {
                 format!(
                     "replication continues, and no client got an error. {}",
@@ -368,7 +368,7 @@ impl ConflictOutcome {
                 format!("Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit")
             }
             (ConflictKind::UpdateDelete, None) => {
-                format!("The row is gone on both, and the change of {loser} is lost: no comparison shows that")
+                format!("The row is gone on both, and {loser}'s change is lost: no comparison will reveal that")
             }
             _ => self.copies.describe(sides),
         }

@@ -254,9 +254,10 @@ pub(crate) fn describe_forwarding_loop(subscriptions: &[Subscription], status: &
     } = status;
     reached.contains(&from).then(|| {
         format!(
-            "What {from} writes is forwarded back to {from} in an endless loop, so {to} is late. Subscriptions with `origin = none` send only what was \
-             written at their publisher: `sql {subscriber} ALTER SUBSCRIPTION {} SET (origin = none)`.",
-subscription.name()
+            "What {from} writes is forwarded back to {from} in an endless loop, so {to} is lagging. Subscriptions \
+             with `origin = none` send only what was written at their publisher: `sql {subscriber} ALTER \
+             SUBSCRIPTION {} SET (origin = none)`.",
+            subscription.name()
         )
     })
 }
@@ -283,6 +284,6 @@ fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) ->
     let writes = count_with_noun(missing, "acknowledged write");
     Some((
         Tone::Warn,
-        format!("{writes} of {from} had not reached {to} when {to} was read"),
+        format!("{writes} from {from} had not reached {to} when {to} was read"),
     ))
 }

@@ -20,7 +20,7 @@ impl Model<'_> {
     pub fn describe_split_brain(self) -> Option<String> {
         let primaries = self.split_brain_primaries()?;
         let writer = match &self.writer.plan.target {
-            Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
+            Some(node) if !self.writer.plan.paused => format!("The writer is writing to {node}."),
             _ => "The writer is paused.".to_owned(),
         };
         let count = if primaries.len() == 2 {
@@ -39,7 +39,7 @@ impl Model<'_> {
 
         let name = &server.name;
         let Some(rule) = server.sync_rule_text() else {
-            return format!("Nothing is known of {name} yet.").into();
+            return format!("Nothing is known about {name} yet.").into();
         };
 
         let others = if self.primary.as_ref() == Some(name) {
@@ -49,16 +49,16 @@ impl Model<'_> {
         };
 
         if server.is_down() {
-            format!("{name} is down: no commit returns until {name} is started {others}.").into()
+            format!("{name} is down: nothing can commit until {name} is started {others}.").into()
         } else if server.is_frozen() {
-            format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
+            format!("{name} is frozen: connections stay open, and nothing can commit until {name} is thawed {others}.")
                 .into()
         } else if !server.is_responding() {
             let seen = match rule {
                 "" => "At the last sample no rule was set.".to_owned(),
                 rule => format!("Last known rule: {rule}."),
             };
-            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}").into()
+            format!("{name} isn't responding, so the lab can't tell what commits are waiting for. {seen}").into()
         } else if let Some(rule) = SyncRule::from_setting(rule) {
             self.explain_rule(&rule).then(self.describe_foreign_senders().join(" "))
         } else {

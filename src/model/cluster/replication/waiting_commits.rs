@@ -254,10 +254,12 @@ impl ModelMut<'_> {
         let waiting = commits_still_waiting(old).len() as u64;
         if reported > 0 && waiting > 0 {
             let commits = count_with_noun(waiting, "commit");
-            let wait = singular_or_plural(waiting, "waits", "wait");
+            let are = singular_or_plural(waiting, "is", "are");
             let them = singular_or_plural(waiting, "it", "them");
-            let text =
-                format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");
+            let text = format!(
+                "{commits} {are} still waiting on {name}; the writer moved on and won't learn what becomes \
+                     of {them}"
+            );
             self.log(EntryKind::CommitsLeftBehind, Tone::Warn, text);
         }
     }

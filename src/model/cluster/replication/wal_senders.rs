@@ -164,14 +164,15 @@ impl<'a> Model<'a> {
             .filter(|node| node.name != *server);
         if node.is_none() && server.as_str().eq_ignore_ascii_case(name) {
             return Some(format!(
-                "A connection to {server} is called {name}, and PostgreSQL counts it: a commit may be on no standby when it has \
-                 confirmed it."
+                "A connection to {server} is called {name}, and PostgreSQL counts it: a commit that it confirms may \
+                 not be on any standby."
             ));
         }
 
         let Some(node) = node else {
             return Some(format!(
-                "{name} is connected to {server} too, and * counts it: a commit may be on no standby when {name} has confirmed it."
+                "{name} is connected to {server} too, and * counts it: a commit that {name} confirms may not be on \
+                 any standby."
             ));
         };
 
@@ -182,16 +183,16 @@ impl<'a> Model<'a> {
         let standby = &node.name;
         Some(match self.sender_of(on, node) {
             SenderMatch::Own(row) if may_count(row) => format!(
-                "Another connection to {server} is called {name} too, and PostgreSQL counts both. Which of them confirmed a commit \
-                 isn't known."
+                "Another connection to {server} is called {name} too, and PostgreSQL counts both. The lab can't tell \
+                 which of them confirmed a commit."
             ),
             SenderMatch::Ambiguous => format!(
-                "Several connections to {server} are called {name}, and PostgreSQL counts all. Which of them is the standby {standby} \
-                 isn't known, nor which confirmed a commit."
+                "Several connections to {server} are called {name}, and PostgreSQL counts them all. The lab can't \
+                 tell which is the standby {standby}, or which confirmed a commit."
             ),
             SenderMatch::Own(_) | SenderMatch::None => format!(
-                "A connection to {server} is called {name} and isn't the standby {standby}, but PostgreSQL counts it. What it confirms \
-                 need not be on {standby}."
+                "A connection to {server} is called {name} and isn't the standby {standby}, but PostgreSQL counts \
+                 it. What it confirms may not be on {standby}."
             ),
         })
     }

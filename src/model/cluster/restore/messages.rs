@@ -16,7 +16,7 @@ use crate::{Lsn, Model, Node, NodeName};
 pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
     let from = backup.map_or("a base backup".to_owned(), |name| format!("the backup {name}"));
     let text = format!(
-        "{} is a restored copy: it runs archive recovery from {from}, apart from the cluster",
+        "{} is a restored copy: it is running archive recovery from {from}, separately from the cluster",
         node.name
     );
     match node.sync_rule_text().filter(|rule| !rule.trim().is_empty()) {
@@ -31,7 +31,8 @@ pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (To
 
 pub fn describe_promotion(name: &NodeName, timeline: u32) -> String {
     format!(
-        "{name} has ended recovery, and accepts writes on its own timeline {timeline}. The clients don't move there"
+        "{name} has ended recovery, and is accepting writes on its own timeline {timeline}. The clients won't move \
+         there"
     )
 }
 
@@ -123,7 +124,7 @@ fn describe_stop(restore: &Restore) -> String {
         (Some(target), None) => format!("paused at {target}"),
         (Some(target), Some(_)) => format!("promoted at {target}"),
         (None, Some(_)) => "promoted itself where the WAL ended".to_owned(),
-        (None, None) => "still recovers".to_owned(),
+        (None, None) => "is still recovering".to_owned(),
     };
     format!("It was restored{from}{time}{end}, and {state}")
 }
@@ -157,7 +158,7 @@ fn explain_missing_writes(model: Model, restore: &Restore) -> Option<String> {
     }
 
     if lost > 0 {
-        causes.push(format!("The primary lacks {lost} of them, too"));
+        causes.push(format!("The primary is missing {lost} of them, too"));
     }
     (!causes.is_empty()).then(|| causes.join(". "))
 }
@@ -211,7 +212,7 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 
     Some(if let Some(hole) = hole {
         format!(
-            "The archive has a hole: it lacks segment {}, and recovery stops there",
+            "The archive has a hole: segment {} is missing, and recovery stops there",
             hole.first
         )
     } else if archive_begins_later && !store.contains(next_segment) {
@@ -223,9 +224,9 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
     } else {
         let node = primary?;
         match node.archiver_state() {
-            None => format!("The later WAL is only on {}, which doesn't answer", node.name),
+            None => format!("The later WAL is only on {}, which isn't responding", node.name),
             Some(state) if state.is_warning() || state == ArchiverState::Off => {
-                format!("The later WAL isn't archived: the archiver of {} is {state}", node.name)
+                format!("The later WAL isn't archived: {}'s archiver is {state}", node.name)
             }
             Some(_) => "The later WAL isn't archived yet; `archive switch` archives it".to_owned(),
         }
@@ -261,11 +262,11 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
             request.timeline
         )
     } else if is("target-timeline-missing") {
-        format!("the archive has no history file of timeline {}", request.timeline)
+        format!("the archive has no history file for timeline {}", request.timeline)
     } else if fatal.starts_with("archive file") && fatal.contains("has wrong size") {
         "a file in the archive is damaged; replace it from a server's pg_wal, or choose a target before it".to_owned()
     } else if node.is_down() {
-        "the server ended during recovery".to_owned()
+        "the server exited during recovery".to_owned()
     } else {
         return None;
     };
@@ -288,7 +289,7 @@ fn describe_unreached_target(
 
     let hint = match &request.target {
         Target::Point(name) if model.recovery.point(name.as_str()).is_none() => {
-            ". `restore-point` has created no point of that name"
+            ". `restore-point` hasn't created a point with that name"
         }
         Target::Ago(_) | Target::LabTime(_) | Target::Timestamp(_) if !model.heartbeat => {
             ". A time is reached only at a later commit: if there was none, `to latest` restores the same data"

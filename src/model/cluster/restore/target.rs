@@ -220,13 +220,13 @@ fn parse_moment(text: &str) -> Result<Target, String> {
         .rsplit_once(' ')
         .is_some_and(|(time, _)| parse_timestamp(time).is_some());
     let problem = if has_zone_name {
-        "must end with the time or its offset, such as +01: names of time zones aren't accepted"
+        "must end with the time or its offset, such as +01: time zone names aren't accepted"
     } else if text.contains(['-', '/']) || text.matches('.').count() > 1 {
         "is not a valid date and time since 1970, such as 2026-01-31 13:40:00+01"
     } else if text.contains(':') {
-        "is not a time of the journal, such as 00:41 or 1:02:03"
+        "is not a journal time, such as 00:41 or 1:02:03"
     } else {
-        "doesn't say what it is: write a time like `30s ago`, or a transaction like `before 742`"
+        "is ambiguous: write a time like `30s ago`, or a transaction like `before 742`"
     };
     Err(format!("{} {problem}", quote_input(text)))
 }

@@ -28,7 +28,7 @@ impl ComparisonSubject {
             Self::Statements => "the same 100 rows written and read in different ways, near and far",
             Self::Wal => "what replication sends for the same 1,000 rows",
             Self::Rules => "what each rule costs, and what it protects from",
-            Self::Regions => "what clients of each region wait for, and what is lost with the region",
+            Self::Regions => "how long clients in each region wait, and what is lost with the region",
         }
     }
 }
@@ -88,14 +88,9 @@ const COLUMNS: [(ComparisonColumn, &str, &str, Dimension); 22] = [
     (ComparisonColumn::Messages, "messages", "Messages", Count),
     (ComparisonColumn::Bytes, "bytes", "Bytes", Bytes),
     (ComparisonColumn::Rate, "per s", "Reads or commits per second", Count),
-    (
-        ComparisonColumn::Times,
-        "times",
-        "Times as many as with one server",
-        Count,
-    ),
+    (ComparisonColumn::Times, "times", "Speedup over one server", Count),
     (ComparisonColumn::Median, "median", "Median latency", Time),
-    (ComparisonColumn::Slowest, "p99", "99 of 100 are quicker than", Time),
+    (ComparisonColumn::Slowest, "p99", "99th percentile latency", Time),
     (ComparisonColumn::Writes, "writes/s", "Writes per second", Count),
     (
         ComparisonColumn::Lost,
@@ -112,24 +107,24 @@ const COLUMNS: [(ComparisonColumn, &str, &str, Dimension); 22] = [
     (
         ComparisonColumn::Unseen,
         "unseen",
-        "Of 100 own writes, not yet seen on a standby",
+        "Own writes not yet seen on a standby, per 100",
         Count,
     ),
-    (ComparisonColumn::PerRow, "per row", "Bytes for each changed row", Bytes),
+    (ComparisonColumn::PerRow, "per row", "Bytes per changed row", Bytes),
     (ComparisonColumn::Sent, "sent", "Bytes sent", Bytes),
-    (ComparisonColumn::Write, "write", "Time of a write", Time),
-    (ComparisonColumn::Read, "read", "Time of a read", Time),
+    (ComparisonColumn::Write, "write", "Write latency", Time),
+    (ComparisonColumn::Read, "read", "Read latency", Time),
     (
         ComparisonColumn::Abroad,
         "abroad",
-        "Time of a read in another region",
+        "Read latency in another region",
         Time,
     ),
     (ComparisonColumn::Behind, "behind", "Behind the other regions", Time),
     (
         ComparisonColumn::AtRisk,
         "at risk",
-        "Writes in no other region are younger than",
+        "Maximum age of writes in no other region",
         Time,
     ),
 ];

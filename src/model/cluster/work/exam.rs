@@ -42,7 +42,7 @@ pub const TRIALS: [(Trial, &str, &str); 9] = [
         "the old primary continues as a standby",
     ),
     (Trial::Cut, "cut", "the network drops all packets to the primary"),
-    (Trial::Outage, "outage", "the failover takes long"),
+    (Trial::Outage, "outage", "the failover takes a long time"),
     (Trial::Full, "full", "the server has no free connection"),
     (
         Trial::Promotion,

@@ -34,7 +34,7 @@ impl Verification {
         if self.lost == 0 {
             parts.push((
                 LossSeverity::Intact,
-                format!("every acknowledged write of the lab's clients is on {primary}"),
+                format!("every acknowledged write from the lab's clients is on {primary}"),
             ));
         }
 
@@ -210,7 +210,7 @@ impl Verification {
                 let writes = format_acked_write_count(of_b);
                 let are = singular_or_plural(of_b, "is", "are");
                 Some(format!(
-                    "two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"
+                    "two primaries. Keep {a}: {writes} on {b} {are} lost. Keep {b}: {of_a} on {a}"
                 ))
             }
             _ => {

@@ -22,7 +22,8 @@ impl MissingWal {
     pub fn describe(&self, primary: &NodeName) -> String {
         let least = if self.is_exact { "" } else { "at least " };
         format!(
-            "the primary {primary} lacks {least}{} of the WAL that {} wrote, and whatever other programs committed in it",
+            "the primary {primary} is missing {least}{} of the WAL that {} wrote, and whatever other programs \
+             committed in it",
             format_bytes(self.bytes),
             self.by
         )

@@ -238,7 +238,7 @@ fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeRea
         NodeReading::Rows {
             system_identifier: id, ..
         } if input.system_identifier.is_some_and(|expected| expected != *id) => {
-            Err("has another system identifier: it is not this lab's database any more".to_owned())
+            Err("has a different system identifier: it is not this lab's database any more".to_owned())
         }
         NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(input.marker) => Ok(present),
         NodeReading::Rows { .. } => Err("doesn't carry this lab's marker row".to_owned()),
@@ -495,7 +495,7 @@ mod tests {
         ledger.record_acks(&[(range, Ack::Unknown)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 8))]);
         assert_eq!((v.lost, v.unknown_present, v.unknown_absent, v.pending), (0, 2, 2, 1));
-        let words = "every acknowledged write of the lab's clients is on s1; 4 writes have an unknown outcome, 2 of them are there; 1 still in progress and not checked";
+        let words = "every acknowledged write from the lab's clients is on s1; 4 writes have an unknown outcome, 2 of them are there; 1 still in progress and not checked";
         assert_eq!(v.describe_losses(), words);
     }
 

@@ -43,7 +43,7 @@ pub(super) fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeN
             ))
         }
         Some(Role::Standby) => Ok(()),
-        None => Err(format!("{standby} has not answered yet")),
+        None => Err(format!("{standby} has not responded yet")),
     }
 }
 
@@ -107,7 +107,7 @@ pub(super) fn describe_followed_all(upstream: &NodeName, output: &OpOutput) -> (
         text = format!("repointed all standbys to {upstream} except {}", list.join(", "));
     }
     for standby in waiting {
-        text += &format!("; {standby} doesn't stream: `why {standby}` says more");
+        text += &format!("; {standby} isn't streaming: `why {standby}` says more");
     }
 
     let do_all_stream = missed.is_empty() && waiting.is_empty();

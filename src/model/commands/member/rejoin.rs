@@ -26,8 +26,8 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
         None => String::new(),
     };
     format!(
-        "{replacement}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
-         only {node} has is discarded. This can't be undone."
+        "{replacement}{node} will become a standby. The lab will count the writer's rows that only {node} has, where \
+         they can be read. Then everything that only {node} has will be discarded. This can't be undone."
     )
 }
 
@@ -91,7 +91,8 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
     require_usable_source(model, primary)?;
     if model.rival_primaries().any(|rival| rival.name == *name) {
         return Err(format!(
-            "{name} runs as a primary alongside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
+            "{name} is running as a primary alongside {} and may still acknowledge writes; `fence {name}` first, \
+             then `rejoin {name}`",
             primary.name
         ));
     }
@@ -145,7 +146,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
             format!("; `follow {name} {}` repoints it", primary.name)
         };
         return Err(format!(
-            "{name} is a healthy standby: it streams from {upstream}{follow}"
+            "{name} is a healthy standby: it is streaming from {upstream}{follow}"
         ));
     }
     Ok(())
@@ -200,7 +201,7 @@ fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> 
     let rows = count(stranded_ids);
     let acked = count_acknowledged(model, stranded_ids);
     format!(
-        "{} of the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
+        "{} from the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
         count_with_noun(rows, "row"),
         singular_or_plural(rows, "is", "are"),
         format_first_ids(stranded_ids)
@@ -218,7 +219,7 @@ fn count_acknowledged(model: Model, ids: &WriteIds) -> u64 {
 pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined, started: Stamp) -> (Tone, String) {
     let source = &rejoined.source;
     let method = match rejoined.method {
-        RejoinedBy::Straight => format!("{node} had nothing that {source} lacks"),
+        RejoinedBy::Straight => format!("{node} had nothing that {source} doesn't have"),
         RejoinedBy::Rewound => format!("pg_rewind rewound {node}"),
         RejoinedBy::Rebuilt => format!("pg_basebackup rebuilt {node}"),
     };
@@ -239,17 +240,17 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
         Err(why) => format!("; the rows that only {node} had could not be counted: {why}"),
         // Only the writer's rows are counted; what the user wrote is WAL beyond the fork, too.
         Ok(only) if only.is_empty() && wal_beyond_fork.is_some() => {
-            ": WAL beyond the fork, but no row of the writer".to_owned()
+            ": WAL beyond the fork, but no row from the writer".to_owned()
         }
         Ok(only) if only.is_empty() && matches!(rejoined.method, RejoinedBy::Straight) => String::new(),
-        Ok(only) if only.is_empty() => format!("; {node} had no row of the writer that {source} lacks"),
+        Ok(only) if only.is_empty() => format!("; {node} had no row from the writer that {source} doesn't have"),
         Ok(only) => {
             let row_count = count(only);
             let acked = count_acknowledged(model, only);
             let rows = count_with_noun(row_count, "row");
             let are = singular_or_plural(row_count, "is", "are");
             format!(
-                "; {rows} of the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
+                "; {rows} from the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
                 format_first_ids(only)
             )
         }
@@ -257,7 +258,7 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
 
     let may_have_external_writes = wal_beyond_fork.is_some() && model.shared.has_external_clients;
     let external_writes = if may_have_external_writes {
-        "; whatever other programs committed there is discarded, too"
+        "; whatever other programs committed there was discarded, too"
     } else {
         ""
     };

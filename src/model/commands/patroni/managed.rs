@@ -112,7 +112,8 @@ fn handover_command(command: &HandoverCommand) -> ManagedCommand {
         HandoverCommand::AutoFailover(Some(_)) => instead("Patroni does that unless it is paused", "patronictl resume"),
         HandoverCommand::AutoFailover(None) => instead("Patroni does that unless it is paused", "patronictl pause"),
         HandoverCommand::Fence(node) => ManagedCommand::Refused(format!(
-            "Patroni demotes a primary that isn't the leader, if it runs there: `patroni start {node}`, or `kill {node}`"
+            "Patroni demotes a primary that isn't the leader, if it is running there: `patroni start {node}`, or \
+             `kill {node}`"
         )),
     }
 }
@@ -163,7 +164,7 @@ impl ManagedCommand {
                 };
                 (edit_config(&options), "Patroni has set the rule".to_owned())
             }
-            Self::Set { name, value } => (set_parameter(name, value), format!("{name} = {value} is in force")),
+            Self::Set { name, value } => (set_parameter(name, value), format!("{name} = {value} is in effect")),
             Self::Power(..) | Self::Refused(_) => return None,
         })
     }
@@ -225,12 +226,12 @@ fn require_leader(model: Model<'_>) -> Result<&NodeName, String> {
     let patroni = require_patroni(model)?;
     let keys = patroni
         .current_keys()
-        .ok_or("etcd doesn't answer, so the leader is unknown; try again")?;
+        .ok_or("etcd isn't responding, so the leader is unknown; try again")?;
     let lease = keys.lease.as_ref().ok_or("there is no leader; `why` says why")?;
     if patroni.manages(&lease.holder) {
         Ok(&lease.holder)
     } else {
-        Err(format!("Patroni doesn't run on the leader, {}", lease.holder))
+        Err(format!("Patroni isn't running on the leader, {}", lease.holder))
     }
 }
 
@@ -257,13 +258,13 @@ fn validate_power(model: Model, action: PowerAction, name: &NodeName) -> Validat
         PowerAction::Kill if !is_down => Ok(()),
         _ if is_frozen => Err(format!("{name} is frozen; `thaw {name}` first")),
         PowerAction::Start if member.is_running() && node.is_down() => Err(format!(
-            "Patroni runs on {name}, and decides when PostgreSQL starts: `why {name}`"
+            "Patroni is running on {name}, and decides when PostgreSQL starts: `why {name}`"
         )),
         PowerAction::Start if member.is_running() => Err(format!("{name} is already running")),
         PowerAction::Start => require_no_pending_start(model, name),
         _ if is_down => Err(format!("{name} is down; `start {name}` starts it")),
         PowerAction::Restart if !member.is_running() => {
-            Err(format!("Patroni doesn't run on {name}; `patroni start {name}` first"))
+            Err(format!("Patroni isn't running on {name}; `patroni start {name}` first"))
         }
         PowerAction::Kill | PowerAction::Stop | PowerAction::Restart | PowerAction::Freeze => Ok(()),
     }
@@ -307,17 +308,23 @@ impl CommandHandler for ManagedCommand {
 
         let lease = model.patroni.as_ref().and_then(|patroni| patroni.lease());
         let wait = match lease.filter(|lease| lease.holder == *node) {
-            Some(lease) => format!(": no standby is promoted before its lease ends, in {} s", lease.left_s),
+            Some(lease) => format!(
+                ": no standby will be promoted before its lease ends, in {} s",
+                lease.left_s
+            ),
             None => String::new(),
         };
         match action {
-            PowerAction::Kill => (Tone::Warn, format!("{node} is killed, with its Patroni{wait}")),
-            PowerAction::Freeze => (Tone::Warn, format!("{node} is frozen, with its Patroni{wait}")),
-            PowerAction::Stop => (Tone::Warn, format!("{node} is shut down cleanly, with its Patroni")),
-            PowerAction::Thaw => (Tone::Good, format!("{node} is thawed and running again")),
+            PowerAction::Kill => (Tone::Warn, format!("{node} was killed, along with its Patroni{wait}")),
+            PowerAction::Freeze => (Tone::Warn, format!("{node} is frozen, along with its Patroni{wait}")),
+            PowerAction::Stop => (
+                Tone::Warn,
+                format!("{node} was shut down cleanly, along with its Patroni"),
+            ),
+            PowerAction::Thaw => (Tone::Good, format!("{node} was thawed and is running again")),
             PowerAction::Start | PowerAction::Restart => (
                 Tone::Good,
-                format!("Patroni on {node} is started, and decides how PostgreSQL starts"),
+                format!("Patroni on {node} was started, and decides how PostgreSQL starts"),
             ),
         }
     }

@@ -86,8 +86,8 @@ impl Condition {
             (Comparison::Le, value) => format!("at most {value}"),
             (Comparison::Gt, value) => format!("more than {value}"),
             (Comparison::Ge, value) => format!("at least {value}"),
-            (Comparison::Contains, part) => format!("a text with \"{part}\""),
-            (Comparison::NotContains, part) => format!("a text without \"{part}\""),
+            (Comparison::Contains, part) => format!("text with \"{part}\""),
+            (Comparison::NotContains, part) => format!("text without \"{part}\""),
         }
     }
 }
@@ -119,7 +119,7 @@ mod tests {
             ("rule(a) = off", "a: no rule is set"),
             ("state(s1) = frozen", "s1 is frozen (now: created)"),
             ("replay_lag(s1) < 20kB", "s1 is less than 20 kB behind"),
-            ("level ~ remote", "synchronous_commit: a text with \"remote\" (now: on)"),
+            ("level ~ remote", "synchronous_commit: text with \"remote\" (now: on)"),
             (
                 "lost <= 20",
                 "acknowledged writes that are lost: at most 20 (at 01:12: 81)",

@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn metrics_are_parsed_and_described() {
         for (text, value, expected) in [
-            ("waiting", QuantityValue::Number(4.0), "commits that wait: 4"),
+            ("waiting", QuantityValue::Number(4.0), "waiting commits: 4"),
             (
                 "replay_lag( s1 )",
                 QuantityValue::Number(28_672.0),

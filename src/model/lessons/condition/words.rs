@@ -86,11 +86,11 @@ pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), St
 pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(), String> {
     match quantity.dimension {
         Dimension::Lines if !cmp.is_substring_match() => Err(format!(
-            "`{}` is compared with ~ or !~: what one of its lines has, or none has",
+            "`{}` is compared with ~ or !~: whether or not any of its lines contains the text",
             quantity.name
         )),
         Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.is_substring_match() => Err(format!(
-            "`{}` is a number; ~ and !~ look for a part of a text",
+            "`{}` is a number; ~ and !~ look for a substring",
             quantity.name
         )),
         Dimension::Count | Dimension::Bytes | Dimension::Time | Dimension::Text | Dimension::Lines => Ok(()),

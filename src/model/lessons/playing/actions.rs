@@ -94,7 +94,10 @@ impl LessonRunner<'_> {
         let is_late = |op: &&Op| shared.now.ms_since(since(op)) >= within_ms;
         let op = ops.iter().filter_map(|id| shared.ops.get(id)).find(is_late)?;
         let command = op.command.as_ref().map_or(String::new(), ToString::to_string);
-        Some(format!("`{command}` has not ended after {} s", within_ms as f64 / 1e3))
+        Some(format!(
+            "`{command}` has not finished after {} s",
+            within_ms as f64 / 1e3
+        ))
     }
 
     pub(super) fn is_in_progress(&self, ops: &[OpId]) -> bool {

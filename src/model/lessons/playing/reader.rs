@@ -79,7 +79,7 @@ fn resume_lesson(lab: &mut Lab) {
     let caveat = if script.is_over() {
         ""
     } else {
-        "; it expects the cluster as it left it: [ rebuilds it"
+        "; it expects the cluster as you left it: [ rebuilds it"
     };
 
     lab.shared.add_entry(
@@ -137,7 +137,7 @@ impl LessonRunner<'_> {
                 *since = now;
             }
         } else if is_learners_turn && script.goal.is_already_reached {
-            self.finish_step(true, "done already".to_owned());
+            self.finish_step(true, "already done".to_owned());
         } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
         {
             self.jump_to_step(self.script().current_index());

@@ -30,7 +30,8 @@ enum UnreachableGoal {
     WritesAreLost,
     /// An unsafe election has happened, and no `verify` has counted the writes since the task began.
     #[error(
-        "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here"
+        "the new primary may be missing acknowledged writes (`verify` counts them), and they can't be recovered from \
+         here"
     )]
     WritesMayBeLost,
 }
@@ -264,7 +265,10 @@ impl LessonRunner<'_> {
     pub(super) fn give_up_task(&mut self) {
         if self.script().can_give_up() {
             self.script_mut().record_given_up();
-            self.finish_step(false, "given up. The next texts may not match your cluster".to_owned());
+            self.finish_step(
+                false,
+                "given up. The text that follows may not match your cluster".to_owned(),
+            );
         }
     }
 
@@ -286,6 +290,6 @@ impl LessonRunner<'_> {
         script.showing_solution = true;
         script.goal = GoalProgress::default();
         script.hints_taken += 1;
-        self.log_to_journal(Tone::Plain, "the lab shows one solution");
+        self.log_to_journal(Tone::Plain, "the lab is showing one solution");
     }
 }

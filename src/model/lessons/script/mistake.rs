@@ -85,9 +85,9 @@ impl Mistake {
         }
 
         let waiting = model.commits_awaiting_standby().len() as u64;
-        let wait = singular_or_plural(waiting, "waits", "wait");
+        let are = singular_or_plural(waiting, "is", "are");
         let is_blocked = model.has_blocked_commits() && model.primary_node().is_some_and(Node::is_responding);
-        is_blocked.then(|| format!("{} {wait} for a standby.", count_with_noun(waiting, "commit")))
+        is_blocked.then(|| format!("{} {are} waiting for a standby.", count_with_noun(waiting, "commit")))
     }
 }
 
@@ -99,7 +99,9 @@ fn describe_loss(verification: &Verification) -> String {
     if let Some((other, side)) = verification.sides.iter().find(|(name, _)| *name != primary) {
         let writes = count_with_noun(side.acked_only, "acknowledged write");
         let on_primary = verification.sides.get(primary).map_or(0, |side| side.acked_only);
-        return format!("Two primaries accept writes: only {other} has {writes}, and only {primary} has {on_primary}.");
+        return format!(
+            "Two primaries are accepting writes: only {other} has {writes}, and only {primary} has {on_primary}."
+        );
     }
 
     if verification.lost == 0 {

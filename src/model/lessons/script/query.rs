@@ -40,7 +40,9 @@ impl ExpectedResult {
             (Some(expected), Some((state, message))) if expected != state => {
                 return Some(format!("SQLSTATE {state} ({message}), where {expected} was expected"));
             }
-            (None, None) if actual.timed_out => return Some("no answer: the statement may still run".to_owned()),
+            (None, None) if actual.timed_out => {
+                return Some("no answer: the statement may still be running".to_owned());
+            }
             _ => {}
         }
 
@@ -105,7 +107,7 @@ mod tests {
         assert!(
             ExpectedResult::default()
                 .describe_mismatch(&late)
-                .is_some_and(|why| why.contains("still run"))
+                .is_some_and(|why| why.contains("still be running"))
         );
     }
 }

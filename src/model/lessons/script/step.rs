@@ -198,7 +198,7 @@ impl Step {
     /// Its name in a sentence about its result.
     pub(crate) fn name_for_result(&self, ok: bool) -> &str {
         if !ok && matches!(self.kind, StepKind::Goal { .. }) {
-            "the goal is not reached"
+            "the goal was not reached"
         } else {
             &self.name
         }

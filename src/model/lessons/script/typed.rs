@@ -78,7 +78,7 @@ impl Script {
                 .flatten()
                 .find(|error| error.at >= since && !is_stopped)
             {
-                return Some(format!("the log of {} says: {}", node.name, error.message()));
+                return Some(format!("{}'s log says: {}", node.name, error.message()));
             }
         }
         None

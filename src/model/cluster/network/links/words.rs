@@ -18,7 +18,7 @@ pub enum LinkSyntaxError {
     End(#[from] BadNodeName),
     #[error("{} is not a time with its unit, such as 80ms", quote_input(.0))]
     Time(String),
-    #[error("a delay is from 1us to 1min, and may be followed by one jitter that is no longer than itself")]
+    #[error("a delay must be from 1us to 1min, and may be followed by a jitter no longer than the delay")]
     Delay,
 }
 

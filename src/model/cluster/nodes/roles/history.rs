@@ -151,10 +151,10 @@ fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) 
 
     let text = match &setup.copy {
         Some(copy) if copy.rewound => {
-            format!("{name} was rewound by pg_rewind, which discarded what only {name} had. It runs as {role}")
+            format!("{name} was rewound by pg_rewind, which discarded what only {name} had. It is running as {role}")
         }
-        Some(_) => format!("{name} has started from a base backup. It runs as {role}"),
-        None => format!("{name} has started from a copy of the cluster's files. It runs as {role}"),
+        Some(_) => format!("{name} has started from a base backup. It is running as {role}"),
+        None => format!("{name} has started from a copy of the cluster's files. It is running as {role}"),
     };
     model.log(EntryKind::DataReplaced(name.clone()), Tone::Plain, text);
     model.set_history(name, history);

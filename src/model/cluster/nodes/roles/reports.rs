@@ -68,8 +68,8 @@ pub(super) fn report_role_or_timeline_change(
 /// A server may silently initialise an empty data directory and continue as if nothing had happened.
 pub(super) fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
-        "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
-         the lab. Writes can no longer be verified; `reset` rebuilds the lab"
+        "{name} is a different cluster now: its system identifier has changed, so its data directory was \
+         reinitialised outside the lab. Writes can no longer be verified; `reset` rebuilds the lab"
     );
     model.log(EntryKind::OtherCluster(name.clone()), Tone::Bad, text.clone());
     model.foreign_node.get_or_insert(text);
@@ -113,13 +113,13 @@ pub(super) fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
 
     let primary_name = model.primary.as_ref().map_or("no other", NodeName::as_str);
     let next_step = if model.patroni.is_some() {
-        "Patroni demotes the one without the leader key, if it runs there".to_owned()
+        "Patroni demotes the one without the leader key, if it is running there".to_owned()
     } else {
-        format!("`fence {name}` ends one of them")
+        format!("`fence {name}` kills one of them")
     };
     let text = format!(
-        "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
-         lacks. {next_step}; `verify` says which rows only one of them has"
+        "{name} is a primary too, alongside {primary_name}: their histories are diverging, and each may acknowledge \
+         writes that the other doesn't have. {next_step}; `verify` says which rows only one of them has"
     );
     model.log(EntryKind::SecondPrimary(name.clone()), Tone::Bad, text);
 }

@@ -74,17 +74,19 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> Sentences {
         } else {
             format!("when {server} has flushed it")
         };
-        return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}")
-            .into();
+        return format!(
+            "synchronous_commit = {level}: a commit returns {before}; it doesn't wait for a standby.{tail}"
+        )
+        .into();
     }
 
     if !rule.is_on() {
         let later = "these writes later: no commit waits for that.";
         let then = match others {
-            _ if followed => Sentences::from("Standbys follow later.").then(prediction(format!(
-                "If {server} dies and a standby is promoted, the writes it lacks are missing."
+            _ if followed => Sentences::from("Standbys catch up later.").then(prediction(format!(
+                "If {server} dies and a standby is promoted, writes it hasn't received are lost."
             ))),
-            [] => format!("No standby is connected: what is written now is on {server} alone.").into(),
+            [] => format!("No standby is connected: new writes exist only on {server}.").into(),
             [one] => format!("No standby is connected. {one} gets {later}").into(),
             [all @ .., last] => format!("No standby is connected. {} and {last} get {later}", all.join(", ")).into(),
         };
@@ -141,7 +143,7 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> Sentences {
     text
 }
 
-const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
+const NO_SYNC_STANDBY: &str = "No eligible standby is connected: commits will wait.";
 
 fn prediction(sentence: impl Into<String>) -> Sentences {
     Sentences::spoiler(Spoiler::Prediction, sentence)
@@ -175,17 +177,17 @@ fn describe_too_few_standbys(required: u32, connected_count: usize, listed: Opti
         }
         None if connected_count == 0 => NO_SYNC_STANDBY.to_owned(),
         None => format!(
-            "{}: commits wait.",
-            describe_shortfall(connected_count, required, "stream")
+            "{}: commits will wait.",
+            describe_shortfall(connected_count, required, "streaming")
         ),
     }
 }
 
-/// `actual` is how many of the required standbys do it, at least 1; `verb` is what they do, in the plural.
+/// `actual` is how many of the required standbys are doing it, at least 1; `verb` is its -ing form.
 fn describe_shortfall(actual: usize, required: u32, verb: &str) -> String {
     match actual {
-        1 => format!("Only 1 of the {required} required standbys {verb}s"),
-        _ => format!("Only {actual} of the {required} required standbys {verb}"),
+        1 => format!("Only 1 of the {required} required standbys is {verb}"),
+        _ => format!("Only {actual} of the {required} required standbys are {verb}"),
     }
 }
 
@@ -199,7 +201,7 @@ fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &s
     let (name, state) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
     Some(match state {
         CandidateState::Paused => format!("Replay on {name} is paused{wait_phrase}."),
-        CandidateState::NoReplay => format!("{name} replays nothing{wait_phrase}."),
+        CandidateState::NoReplay => format!("{name} isn't replaying{wait_phrase}."),
         CandidateState::Healthy
         | CandidateState::Silent
         | CandidateState::NoFlush
@@ -228,7 +230,7 @@ fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase
 
     let list = joined(connected.iter().map(|(name, _)| name), ", ");
     let wait = if connected.len() == required as usize {
-        ", so commits wait"
+        ", so commits will wait"
     } else {
         ": if it is one that counts, commits wait"
     };
@@ -254,7 +256,7 @@ fn explain_first_rule(
     let (sync, spare) = connected.split_at(required as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
-    let held = describe_commit_blockers(sync, ", so commits wait", server);
+    let held = describe_commit_blockers(sync, ", so commits will wait", server);
     let then = match (spare.first(), &held) {
         (Some((next, _)), Some(_)) => format!("disconnects, {next} takes over."),
         (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
@@ -299,9 +301,13 @@ fn explain_any_rule(
 
     let more = if healthy < names.len() { " more" } else { "" };
     let then = match (healthy.checked_sub(required as usize), &names[..]) {
-        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait.").into(),
-        _ if healthy == 0 => "None answers: commits wait.".into(),
-        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, required, "answer")).into(),
+        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} isn't responding: commits will wait.").into(),
+        _ if healthy == 0 => "No standby is responding: commits will wait.".into(),
+        (None, _) => format!(
+            "{}: commits will wait.",
+            describe_shortfall(healthy, required, "responding")
+        )
+        .into(),
         (Some(0), _) => prediction(format!("If one{more} standby fails, commits wait.")),
         (Some(spare), _) => prediction(format!("If {}{more} standbys fail, commits wait.", spare + 1)),
     };
@@ -360,9 +366,9 @@ mod tests {
         let apart = "s2 follows s1, not p. p does not see s2, so s2 does not count.";
         let text = "A commit returns when s1 has flushed it. If one standby fails, commits wait.";
         assert_eq!(say("any 1 (s1, s2)", &sync_candidates), format!("{text} {apart}"));
-        let text = "Only 1 of the 2 required standbys streams: commits wait.";
+        let text = "Only 1 of the 2 required standbys is streaming: commits will wait.";
         assert_eq!(say("any 2 (s1, s2)", &sync_candidates), format!("{text} {apart}"));
-        let text = "No standby that counts is connected: commits wait.";
+        let text = "No eligible standby is connected: commits will wait.";
         assert_eq!(say("first 1 (s2)", &sync_candidates[1..]), format!("{text} {apart}"));
     }
 
@@ -375,14 +381,14 @@ mod tests {
             "on",
             Healthy,
             Disconnected,
-            "A commit returns when x has flushed it. Standbys follow later. If x dies and a standby is promoted, the writes it lacks are missing.",
+            "A commit returns when x has flushed it. Standbys catch up later. If x dies and a standby is promoted, writes it hasn't received are lost.",
         ),
         (
             "off",
             "on",
             Disconnected,
             Disconnected,
-            "No standby is connected: what is written now is on x alone.",
+            "No standby is connected: new writes exist only on x.",
         ),
         (
             "first 1 (s1, s2)",
@@ -417,28 +423,28 @@ mod tests {
             "remote_apply",
             Paused,
             Healthy,
-            "Replay on s1 is paused, so commits wait.",
+            "Replay on s1 is paused, so commits will wait.",
         ),
         (
             "first 1 (s1, s2)",
             "on",
             Silent,
             Healthy,
-            "so commits wait until x gives up on it.",
+            "so commits will wait until x gives up on it.",
         ),
         (
             "first 1 (s1, s2)",
             "remote_apply",
             NoReplay,
             Healthy,
-            "s1 replays nothing, so commits wait.",
+            "s1 isn't replaying, so commits will wait.",
         ),
         (
             "first 1 (s1)",
             "on",
             Disconnected,
             Healthy,
-            "No standby that counts is connected: commits wait.",
+            "No eligible standby is connected: commits will wait.",
         ),
         (
             "first 1 (s1, s2)",
@@ -459,7 +465,7 @@ mod tests {
             "on",
             CatchingUp,
             Healthy,
-            "Only 1 of the 2 required standbys answers now: commits wait. s1 is still catching up",
+            "Only 1 of the 2 required standbys is responding: commits will wait. s1 is still catching up",
         ),
         ("first 2 (s1)", "on", Healthy, Healthy, "no commit can ever return"),
         (
@@ -474,7 +480,7 @@ mod tests {
             "on",
             Silent,
             Healthy,
-            "Only 1 of the 2 required standbys answers now: commits wait.",
+            "Only 1 of the 2 required standbys is responding: commits will wait.",
         ),
         (
             "first 1 (*)",
@@ -488,7 +494,7 @@ mod tests {
             "on",
             Disconnected,
             Disconnected,
-            "A commit returns only after the first standby that connects has flushed it (* matches any name). No standby that counts is connected: commits wait.",
+            "A commit returns only after the first standby that connects has flushed it (* matches any name). No eligible standby is connected: commits will wait.",
         ),
         (
             "first 1 (*)",
@@ -502,7 +508,7 @@ mod tests {
             "on",
             Healthy,
             Silent,
-            "s2 is silent but still counts as connected, so commits wait",
+            "s2 is silent but still counts as connected, so commits will wait",
         ),
         (
             "any 1 (*)",
@@ -516,28 +522,28 @@ mod tests {
             "on",
             Silent,
             Disconnected,
-            "any 1 of s1, s2 has flushed it. None answers: commits wait.",
+            "any 1 of s1, s2 has flushed it. No standby is responding: commits will wait.",
         ),
         (
             "any 1 (s1)",
             "on",
             Silent,
             Healthy,
-            "when s1 has flushed it. s1 does not answer: commits wait.",
+            "when s1 has flushed it. s1 isn't responding: commits will wait.",
         ),
         (
             "any 2 (*)",
             "on",
             Silent,
             Healthy,
-            "Only 1 of the 2 required standbys answers now: commits wait.",
+            "Only 1 of the 2 required standbys is responding: commits will wait.",
         ),
         (
             "any 3 (*)",
             "on",
             Healthy,
             Healthy,
-            "Only 2 of the 3 required standbys stream: commits wait.",
+            "Only 2 of the 3 required standbys are streaming: commits will wait.",
         ),
         (
             "first 1 (standby1)",
@@ -551,7 +557,7 @@ mod tests {
             "local",
             Healthy,
             Healthy,
-            "when x has flushed it; it waits for no standby. The rule doesn't matter",
+            "when x has flushed it; it doesn't wait for a standby. The rule doesn't matter",
         ),
     ];
 

@@ -96,18 +96,18 @@ impl CommitTrace {
 
         match (self.release(), &self.outcome) {
             (Some(Release::NoReplyRequired), _) if self.plan.level == CommitLevel::Off => ok(
-                &format!("{primary} waited for nothing, not even for its own disk"),
-                "waited for nothing",
+                &format!("{primary} didn't wait at all, not even for its own disk"),
+                "didn't wait",
             ),
             (Some(Release::NoReplyRequired), _) => ok(
-                &format!("{primary} waited for its own disk, and for no standby"),
+                &format!("{primary} waited for its own disk, but not for a standby"),
                 "no reply needed",
             ),
             (Some(Release::Reply(reply)), _) => {
                 let standby = &reply.from;
                 let stage = reply.message.label();
                 ok(
-                    &format!("the reply \"{stage}\" of {standby} released the commit"),
+                    &format!("{standby}'s \"{stage}\" reply released the commit"),
                     &format!("released by {standby}"),
                 )
             }
@@ -124,7 +124,7 @@ impl CommitTrace {
             }
             (Some(Release::Unobserved), _) => ok("the reply that released it was not observed", "reply not observed"),
             (None, TraceOutcome::Cancelled) => [
-                format!("The wait was cancelled after {wait}: committed on {primary}, perhaps on no standby."),
+                format!("The wait was cancelled after {wait}: committed on {primary}, but perhaps not on any standby."),
                 format!("Wait cancelled after {wait}."),
             ],
             (None, TraceOutcome::Unknown(why)) => [
@@ -134,13 +134,13 @@ impl CommitTrace {
             (None, TraceOutcome::Waiting | TraceOutcome::Acknowledged) => {
                 let what = self
                     .describe_missing_replies()
-                    .unwrap_or_else(|| format!("the answer of {primary}"));
+                    .unwrap_or_else(|| format!("{primary}'s answer"));
                 let short = match self.missing_replies() {
                     Some((_, names)) if !names.is_empty() => format!(" for {}", joined(names, ", ")),
                     _ => String::new(),
                 };
                 [
-                    format!("The commit has waited {wait} for {what}."),
+                    format!("The commit has been waiting {wait} for {what}."),
                     format!("Has waited {wait}{short}."),
                 ]
             }
@@ -152,8 +152,8 @@ impl CommitTrace {
         let stage = self.required_stage()?.label();
         let replies = singular_or_plural(count as u64, "reply", "replies");
         Some(match names.len() {
-            n if n == count => format!("the {replies} \"{stage}\" of {}", joined(names, " and ")),
-            n if n > count => format!("{count} more {replies} \"{stage}\", of {}", joined(names, " or ")),
+            n if n == count => format!("the \"{stage}\" {replies} from {}", joined(names, " and ")),
+            n if n > count => format!("{count} more \"{stage}\" {replies}, from {}", joined(names, " or ")),
             _ => format!("{count} more {replies}: too few standbys match {}", self.at_answer.rule),
         })
     }
@@ -187,15 +187,13 @@ impl CommitTrace {
         match event.message {
             _ if self.releasing_reply() == Some(event) => "releases the commit".to_owned(),
             TraceMessage::Commit => "the client waits".to_owned(),
-            TraceMessage::Wal if event.is_slow() => format!("needs {} to {to}", format_micros(event.travel_us())),
+            TraceMessage::Wal if event.is_slow() => format!("takes {} to {to}", format_micros(event.travel_us())),
             TraceMessage::Wal => format!("the change goes to {to}"),
             _ if is_ignored && self.required_stage().is_some() => format!("{from} doesn't count"),
             TraceMessage::Written => format!("in a file on {from}"),
-            TraceMessage::Flushed => format!("on the disk of {from}"),
+            TraceMessage::Flushed => format!("on {from}'s disk"),
             TraceMessage::Replayed => format!("visible on {from}"),
-            TraceMessage::Answer if self.release() == Some(Release::NoReplyRequired) => {
-                "waited for no standby".to_owned()
-            }
+            TraceMessage::Answer if self.release() == Some(Release::NoReplyRequired) => "no standby needed".to_owned(),
             TraceMessage::Answer => self
                 .releasing_reply()
                 .map_or(String::new(), |reply| format!("waited for {}", reply.from)),
