@@ -52,12 +52,13 @@ pub enum CliCommand {
     Up(UpArgs),
     /// Play a lesson.
     Play {
-        /// Its number, its name, or a file.
+        /// A lesson number, name or file.
         lesson: String,
         /// Which solution replab plays or shows, if the exercise has several.
         #[arg(long, alias = "way", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
         solution: u32,
-        /// Which cause a drill has: the same seed gives the same one. Default: one that you haven't met; with --headless, 1.
+        /// Picks a drill's cause: the same seed gives the same one. Default: one that you haven't seen; with
+        /// --headless, 1.
         #[arg(long, value_name = "N")]
         seed: Option<u64>,
         /// Print plain lines, without the screen.
@@ -76,7 +77,7 @@ pub enum CliCommand {
     ///
     /// `replab notes` follows the class in a second terminal.
     Class {
-        /// Their numbers, their names, or files; default: the course's own selection.
+        /// Lesson numbers, names or files; default: the course's own selection.
         #[arg(value_name = "LESSON")]
         lessons: Vec<String>,
         /// The length of the class, e.g. 90m; default: the sum of the lessons' lengths.
@@ -141,7 +142,7 @@ pub enum CliCommand {
         #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=5))]
         standbys: u32,
         /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three
-        /// zones of one region).
+        /// zones in one region).
         #[arg(long, value_name = "FILE", conflicts_with = "standbys")]
         topology: Option<PathBuf>,
     },
@@ -154,7 +155,7 @@ pub enum CliCommand {
         #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=16))]
         standbys: u32,
         /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three
-        /// zones of one region).
+        /// zones in one region).
         #[arg(long, value_name = "FILE", conflicts_with = "standbys")]
         topology: Option<PathBuf>,
         /// The value of synchronous_standby_names, e.g. "first 1 (s1, s2)".
@@ -166,7 +167,7 @@ pub enum CliCommand {
     },
     /// Send a command to the running lab and wait for it to finish.
     Do {
-        /// A command of the `:` prompt, e.g. "kill p". `replab do help` lists them.
+        /// A command as typed at the `:` prompt, e.g. "kill p". `replab do help` lists them.
         #[arg(required = true, value_name = "COMMAND")]
         argv: Vec<String>,
         /// The lab's ID, if several are running.
@@ -201,7 +202,7 @@ pub enum CliCommand {
         /// Start a temporary cluster for the program, and remove it afterwards. Superseded by `testdb`.
         #[arg(long, hide = true, conflicts_with = "lab")]
         fresh: bool,
-        /// Number of standbys of the temporary cluster (0 to 16).
+        /// Number of standbys in the temporary cluster (0 to 16).
         #[arg(long, hide = true, value_name = "N", requires = "fresh", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=16))]
         standbys: u32,
         /// The temporary cluster: a topology file, or abroad, regions or zones.
@@ -238,10 +239,10 @@ pub enum CliCommand {
     },
     /// Open a shell on a node of the running lab.
     ///
-    /// It runs as the server's user: psql is a superuser, and pg_ctl acts on this node. $P_HOST and $P_PORT lead to
+    /// It runs as the server's user: psql is a superuser, and pg_ctl acts on this node. $P_HOST and $P_PORT point to
     /// node p.
     Shell(ShellArgs),
-    /// Show the presenter's notes of the running lesson.
+    /// Show the presenter's notes for the running lesson.
     Notes {
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]
@@ -254,11 +255,11 @@ pub enum CliCommand {
     },
     /// Validate lessons and courses without starting any server.
     Check {
-        /// Files, folders of courses, or numbers or names of lessons.
+        /// Files, course folders, or lesson numbers or names.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<String>,
     },
-    /// Print the JSON schema of lessons, for editors.
+    /// Print the JSON schema for lessons, for editors.
     Schema,
     /// List the lessons.
     List {
@@ -271,7 +272,7 @@ pub enum CliCommand {
     },
     /// Check Docker and PostgreSQL on this machine, and suggest fixes.
     Doctor,
-    /// Remove leftovers of earlier labs, and kept labs.
+    /// Remove kept labs and leftovers from earlier labs.
     Clean(CleanArgs),
     /// Build or list PostgreSQL images.
     Image {

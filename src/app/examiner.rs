@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MIGRATION_MS: u64 = 2_000;
 /// A message names at most this many of the databases that the program has connected to.
 const NAMED_LOGINS: usize = 4;
-const WRITE_MORE: &str = "Let the program write more often, or raise --start.";
+const WRITE_MORE: &str = "Make the program write more often, or raise --start.";
 
 /// Why an exam can't continue.
 #[derive(Debug, thiserror::Error)]
@@ -388,13 +388,13 @@ impl<'a> Examiner<'a> {
                                       servers offer none. Set sslmode=disable or prefer for the exam."
                     .to_owned()
             }
-            (_, Some(peer)) if opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
+            (_, Some(peer)) if opened == 0 => format!("the program connects to {peer} instead of the lab. {hint}"),
             (Some(exit_summary), _) => return early_exit_error(&exit_summary),
             _ if opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
             _ => {
                 let connections = count_with_noun(opened, "connection");
                 format!(
-                    "the program opened {connections}, and wrote nothing to a table {limit}.{}",
+                    "the program opened {connections}, but wrote nothing to a table {limit}.{}",
                     self.describe_connections().await
                 )
             }

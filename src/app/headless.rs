@@ -389,7 +389,7 @@ fn group_summary(model: Model, report: &Report) -> String {
     let mut text = format!("\n{heading}{}\n", report.writes.summary());
     if let Some(age) = &report.outdated {
         text.push_str(&format!(
-            "{}. The following was true then; what is lost now is unknown\n",
+            "{}. The following was true then; the current losses are unknown\n",
             capitalize(age)
         ));
     }

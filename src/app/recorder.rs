@@ -85,14 +85,14 @@ impl Recorder {
             let started = Self::start(&RecordingTarget::File(path.clone()), header);
             return started
                 .map(Some)
-                .wrap_err_with(|| format!("can't record into {}", path.display()));
+                .wrap_err_with(|| format!("can't record to {}", path.display()));
         }
 
         let started = paths::recordings_dir().and_then(|dir| Ok(Self::start(&RecordingTarget::Recent(dir), header)?));
         match started {
             Ok(recorder) => Ok(Some(recorder)),
             Err(error) => {
-                tracing::warn!(%error, "this lab is not recorded");
+                tracing::warn!(%error, "this lab is not being recorded");
                 Ok(None)
             }
         }
@@ -183,7 +183,7 @@ impl Recorder {
             return None;
         }
 
-        Some(format!("the recording into {} ended early: {why}", self.path.display()))
+        Some(format!("the recording to {} ended early: {why}", self.path.display()))
     }
 
     fn close(&mut self) {
@@ -373,7 +373,7 @@ mod tests {
                 .0
                 .damage
                 .unwrap()
-                .contains("the lab still runs")
+                .contains("the lab is still running")
         );
         drop(recorder);
         assert_eq!(RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage, None);

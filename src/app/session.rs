@@ -557,7 +557,8 @@ impl LabSession {
     /// Closes the lab but leaves its servers running. Returns instructions for reaching and removing them.
     pub async fn close_keeping_servers(self, dir: PathBuf) -> Result<Vec<String>> {
         let context = Arc::clone(&self.context);
-        let warn = |name| format!("{name} was made by hand: if it uses an address of the lab's links, it stops now");
+        let warn =
+            |name| format!("{name} was made by hand: if it connects through the lab's links, it will stop working");
         let mut warnings: Vec<String> = self
             .lab
             .describe_unplanned_subscriptions()

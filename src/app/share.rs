@@ -84,7 +84,7 @@ impl Classroom {
 
         let Some((server, _)) = &state.presenter else {
             return Err(format!(
-                "the lab is not shared. Name an address of this machine: share {}",
+                "the lab is not shared. Give one of this machine's addresses: share {}",
                 default_route_ip()
             ));
         };

@@ -106,9 +106,9 @@ impl LabConnection {
         let mut lines = BufReader::new(input.take(MAX_RECEIVED_BYTES)).lines();
         let first = timeout(GREETING_TIMEOUT, lines.next_line())
             .await
-            .wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
+            .wrap_err_with(|| format!("lab {lab} isn't responding"))?;
         let first = first
-            .wrap_err_with(|| format!("lab {lab} doesn't answer"))?
+            .wrap_err_with(|| format!("lab {lab} isn't responding"))?
             .unwrap_or_default();
 
         let greeting = parse_greeting(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
@@ -235,7 +235,7 @@ fn choose_lab<T>(
         lessons[0]
     } else {
         return Err(UsageError(format!(
-            "several labs are running: {all}; choose one: --lab ID. The key ? on a lab's screen shows its ID"
+            "several labs are running: {all}; choose one: --lab ID. Press ? on a lab's screen to see its ID"
         )));
     };
 
@@ -304,8 +304,8 @@ mod tests {
         let two = ["a a sandbox of 4 nodes", "b lesson 08"];
         assert_eq!(
             why(None, &two),
-            "several labs are running: a (a sandbox of 4 nodes), b (lesson 08); choose one: --lab ID. The key ? on a \
-             lab's screen shows its ID"
+            "several labs are running: a (a sandbox of 4 nodes), b (lesson 08); choose one: --lab ID. Press ? on a \
+             lab's screen to see its ID"
         );
         assert_eq!(found(None, true, &two).unwrap(), "b", "only one has notes");
         assert!(found(None, true, &["a lesson 07", "b lesson 08"]).is_err());

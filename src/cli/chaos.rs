@@ -33,7 +33,7 @@ pub struct ChaosArgs {
     /// N primaries that replicate to each other (2 to 4), instead of one with standbys; 25 rounds at most.
     #[arg(long, value_name = "N", conflicts_with_all = ["standbys", "faults", "within", "journal"], value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
-    /// Three nodes under Patroni, with faults of Patroni and etcd too; 25 rounds at most.
+    /// Three nodes under Patroni, with Patroni and etcd faults too; 25 rounds at most.
     #[arg(long, conflicts_with_all = ["standbys", "faults", "within", "journal", "masters"])]
     pub patroni: bool,
     /// Write a report at the end: .json, .xml (JUnit), .md or .html; repeatable.

@@ -24,7 +24,7 @@ pub struct ExamArgs {
     /// N primaries that replicate to each other (2 to 4), instead of one with standbys.
     #[arg(long, value_name = "N", conflicts_with = "topology", value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
-    /// Load this file on every primary first: SQL for psql, or an archive of pg_dump.
+    /// Load this file on every primary first: SQL for psql, or a pg_dump archive.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
     /// Queries that run on the primary after each trial. Any row that they return fails the trial. At most 1 MB.
@@ -58,14 +58,14 @@ pub struct ExamLimits {
     /// The application must write again within this time after the cluster accepts writes again.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub recover: Duration,
-    /// The application must write within this time after its start.
+    /// The application must write within this time after it starts.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     pub start: Duration,
     /// How long the application runs before its first fault. Work that repeats four times by then must resume after
     /// each fault.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub warm_up: Duration,
-    /// How long the failover of the trial `outage` takes.
+    /// How long the failover takes in the `outage` trial.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub outage: Duration,
     /// How long the primary's address still points to the old primary after a switchover, like a DNS TTL.

@@ -25,7 +25,7 @@ pub struct HandInArgs {
 /// The arguments of `replab student-copy`.
 #[derive(Args, Clone, Debug)]
 pub struct StudentCopyArgs {
-    /// Its number, its name, or a file.
+    /// A lesson number, name or file.
     pub lesson: String,
     /// The file to write. Only an earlier student's copy is overwritten.
     #[arg(value_name = "OUT.toml", value_parser = parse_writable_path)]
@@ -38,10 +38,10 @@ pub struct StudentCopyArgs {
 /// The arguments of `replab grade`.
 #[derive(Args, Clone, Debug)]
 pub struct GradeArgs {
-    /// Folders with hand-ins, also in subfolders; zip files from Moodle or Canvas; or single files.
+    /// Folders of hand-ins, including subfolders; zip files from Moodle or Canvas; or single files.
     #[arg(required = true, value_name = "FOLDER")]
     pub folders: Vec<PathBuf>,
-    /// Your lesson files. The built-in lessons are known without this.
+    /// Your lesson files. Not needed for built-in lessons.
     #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
     pub lessons: Vec<String>,
     /// Which of a student's attempts at one lesson counts.
@@ -50,10 +50,10 @@ pub struct GradeArgs {
     /// Write the results: .csv, .json or .html; repeatable.
     #[arg(long = "report", value_name = "FILE", value_parser = parse_grades_path)]
     pub reports: Vec<(GradesFormat, PathBuf)>,
-    /// Separate the CSV's columns by semicolons, for spreadsheets in languages with a decimal comma.
+    /// Separate the CSV's columns with semicolons, for spreadsheets in languages with a decimal comma.
     #[arg(long)]
     pub semicolons: bool,
-    /// Write the points that were earned on time, as a CSV file for the gradebook of Moodle or Canvas.
+    /// Write the points that were earned on time, as a CSV file for the Moodle or Canvas gradebook.
     #[arg(long, value_name = "FILE", value_parser = parse_writable_path)]
     pub gradebook: Option<PathBuf>,
     /// Leave out the seats of a hosted class that have these login names, separated by commas.
@@ -103,6 +103,6 @@ pub fn parse_student_name(text: &str) -> Result<String, String> {
     } else if (1..=MAX_NAME_CHARS).contains(&name.trim().chars().count()) {
         Ok(name.trim().to_owned())
     } else {
-        Err(format!("a name has 1 to {MAX_NAME_CHARS} characters"))
+        Err(format!("a name must have 1 to {MAX_NAME_CHARS} characters"))
     }
 }

@@ -10,7 +10,7 @@ pub struct ShellArgs {
     /// The lab's ID, if several are running.
     #[arg(long, value_name = "ID")]
     pub lab: Option<String>,
-    /// Edit this file of the node with your own editor, e.g. pg_hba.conf.
+    /// Edit this file on the node with your own editor, e.g. pg_hba.conf.
     #[arg(long, value_name = "FILE", conflicts_with = "argv")]
     pub edit: Option<String>,
     /// Run only this program, e.g. -- pg_ctl promote.

@@ -7,7 +7,7 @@ use clap::Args;
 /// The cluster of a test run, and its command.
 #[derive(Args, Clone, Debug)]
 pub struct TestdbArgs {
-    /// Load this file first: SQL for psql, or an archive of pg_dump.
+    /// Load this file first: SQL for psql, or a pg_dump archive.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
     /// Number of standbys (0 to 16).

@@ -15,11 +15,11 @@ pub struct UpArgs {
     /// Number of primaries (2 to 4) that replicate to each other, instead of one primary with standbys.
     #[arg(long, value_name = "N", conflicts_with = "standbys", value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
-    /// Number of standbys of each primary (0 to 3).
+    /// Number of standbys for each primary (0 to 3).
     #[arg(long, value_name = "N", alias = "followers", requires = "masters", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=3))]
     pub standbys_each: u8,
     /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three
-    /// zones of one region).
+    /// zones in one region).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["standbys", "masters"])]
     pub topology: Option<PathBuf>,
     /// Archive WAL from the start; with always, on the standbys too.
@@ -28,7 +28,7 @@ pub struct UpArgs {
     /// Run three nodes under Patroni, with etcd; always as processes.
     #[arg(long, conflicts_with_all = ["standbys", "masters", "topology", "archive", "keep"])]
     pub patroni: bool,
-    /// Number of etcd's members (1 or 3).
+    /// Number of etcd members (1 or 3).
     #[arg(long, value_name = "N", requires = "patroni", default_value_t = 1, value_parser = parse_etcd_members)]
     pub etcd: u8,
     /// Print the journal until interrupted, without the screen.

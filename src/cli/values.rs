@@ -12,7 +12,7 @@ use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
 
 pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("a setting is NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("write a setting as NAME=VALUE")?;
     if is_setting_name(name) {
         Ok((name.to_ascii_lowercase(), value.to_owned()))
     } else {
@@ -76,7 +76,7 @@ pub(super) fn parse_byte_size(text: &str) -> Result<u64, String> {
     replab_model::lessons::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
 }
 
-/// The number of etcd's members.
+/// The number of etcd members.
 pub(super) fn parse_etcd_members(text: &str) -> Result<u8, String> {
     PatroniPlan::validate_etcd_members(text.parse().unwrap_or_default())
 }

@@ -185,7 +185,7 @@ impl Inspector {
     ) -> Result<PublisherState, String> {
         let node = subscription.publisher.node.as_ref();
         let Some((node, control)) = node.and_then(|node| Some((node, self.controls.get(node)?))) else {
-            return Err("its connection string leads to no node of the lab".to_owned());
+            return Err("its connection string doesn't point to a node in the lab".to_owned());
         };
         let database = subscription.source_database();
         if database.is_empty() {

@@ -39,7 +39,7 @@ pub async fn probe_forever<F>(
         };
 
         let line = overload::timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
-        let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
+        let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the login attempt".to_owned())));
         silent_closes = if matches!(line, Err(ProbeError::Closed)) {
             silent_closes + 1
         } else {

@@ -121,7 +121,7 @@ pub struct Setting {
 
 /// The text can't be a setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` can't be a setting: write name=value, on one line")]
+#[error("`{0}` is not a valid setting: write name=value, on one line")]
 pub struct InvalidSetting(String);
 
 impl Setting {

@@ -55,7 +55,7 @@ pub fn check_major_with_warning(major: u32) -> Result<Option<String>, String> {
         Err(format!("PostgreSQL {major} is too old: replab needs {oldest} or newer"))
     } else if major > *newest {
         Ok(Some(format!(
-            "PostgreSQL {major} is newer than what replab is made for ({oldest} to {newest})"
+            "PostgreSQL {major} is newer than the versions replab supports ({oldest} to {newest})"
         )))
     } else {
         Ok(None)

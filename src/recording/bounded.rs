@@ -18,7 +18,7 @@ pub enum ReadError<E> {
     #[error("{0}")]
     Damaged(String),
     /// Everything could be read, but the end marker is missing.
-    #[error("it has no end: the lab was still running, or replab was killed, or the file was cut off")]
+    #[error("it has no end marker: the lab was still running, replab was killed, or the file was cut off")]
     NoEnd,
     /// The caller refused a message, with this error.
     #[error("{0}")]
@@ -77,7 +77,7 @@ fn read_chunks<E>(
         for line in lines {
             let (at, msg): (Stamp, Msg) = serde_json::from_slice(line).map_err(|why| unreadable(&why))?;
             if at < last_at {
-                return Err(Damaged(format!("its time goes backward in part {part}")));
+                return Err(Damaged(format!("its timestamps go backward in part {part}")));
             }
 
             last_at = at;

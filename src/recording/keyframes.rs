@@ -19,7 +19,7 @@ const INITIAL_SPACING: usize = 8;
 /// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
 const NEAR_MS: u64 = 20_000;
 
-const NO_END: &str = "it has no end: the lab still runs, or replab was killed, or the file was cut off";
+const NO_END: &str = "it has no end marker: the lab is still running, replab was killed, or the file was cut off";
 
 /// The bytes of a recording, in memory or in a file.
 pub trait RecordingSource {
@@ -258,7 +258,7 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
     for (at, msg) in messages {
         if at < lab.shared.now {
             return Err(format!(
-                "its time goes backward, from {} to {} ms",
+                "its timestamps go backward, from {} to {} ms",
                 lab.shared.now.0 / 1_000,
                 at.0 / 1_000
             ));

@@ -315,7 +315,7 @@ fn a_recording_whose_time_goes_backward_is_damaged() {
     let mut back = busy_lab_messages(30);
     back[100].0 = Stamp(1);
     let (index, _) = RecordingIndex::load(&encode_recording(&back)).unwrap();
-    assert!(index.damage.unwrap().contains("its time goes backward"));
+    assert!(index.damage.unwrap().contains("its timestamps go backward"));
 }
 
 /// The ledger restarts only at startup or on a reset.

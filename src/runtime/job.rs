@@ -158,7 +158,7 @@ pub(crate) fn checked_name(path: &NodePath) -> Result<&str> {
     if !path.stays_inside_its_dir() || name.contains('\0') {
         return Err(RuntimeError::new(
             "write a file",
-            format!("`{name}` leaves the node's directory"),
+            format!("`{name}` is outside the node's directory"),
         ));
     }
     Ok(name)

@@ -41,7 +41,7 @@ impl Ports {
         }
 
         let why = format!(
-            "{TRIES} ports of 127.0.0.1 from {} to {} are all taken",
+            "{TRIES} ports on 127.0.0.1 from {} to {} are all taken",
             ports.start,
             ports.end - 1
         );
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(all, [14_990, 14_991, 14_993, 14_994].into());
         assert_eq!(
             claim(&mut other),
-            Err("500 ports of 127.0.0.1 from 14990 to 14994 are all taken".to_owned())
+            Err("500 ports on 127.0.0.1 from 14990 to 14994 are all taken".to_owned())
         );
         other.release(first);
         assert!(claim(&mut other).is_err(), "it wasn't its own");

@@ -96,7 +96,7 @@ impl ProcessRuntime {
 
         let account = OsUser::current_or_unprivileged()?;
         if !account.may_enter(programs.dir()).unwrap_or(false) {
-            let why = format!("the servers' user may not enter {}", programs.dir().display());
+            let why = format!("the servers' user can't access {}", programs.dir().display());
             return Err(
                 runtime_error("create the lab", why).with_hint("run replab as the user who owns these programs")
             );

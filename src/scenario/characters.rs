@@ -39,7 +39,7 @@ fn find_unknown_escape(text: &str, error_span: &Span) -> Option<(Span, String)> 
 
     Some((
         before.len()..before.len() + 2,
-        format!("`\\{letter}` is no escape of TOML. {KEEP_BACKSLASHES}"),
+        format!("`\\{letter}` is not a valid TOML escape. {KEEP_BACKSLASHES}"),
     ))
 }
 

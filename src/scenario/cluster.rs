@@ -27,7 +27,7 @@ pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topol
 
     if cluster.has("node") {
         if let Some(key) = cluster.key_span("standbys") {
-            reader.error(key, "either standbys = N or [[cluster.node]], not both");
+            reader.error(key, "use either standbys = N or [[cluster.node]], not both");
         }
     } else if let Some(key) = ["clients", "distance", "subscription"]
         .iter()
@@ -284,7 +284,7 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
         if let Some((up, up_span)) = follows
             && upstream_plan.is_none()
         {
-            reader.error(up_span, format!("{node} follows {up}, which is not a node above it"));
+            reader.error(up_span, format!("{node} follows {up}, which is not defined above it"));
         }
 
         if let Some((declared, group_span)) = declared_group

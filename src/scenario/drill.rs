@@ -43,7 +43,7 @@ pub(super) fn read_variants<'t>(
 
     let tables = file.tables("variant");
     if !(2..=VARIANTS_MAX).contains(&tables.len()) {
-        reader.error(span, format!("a drill has 2 to {VARIANTS_MAX} variants"));
+        reader.error(span, format!("a drill must have 2 to {VARIANTS_MAX} variants"));
         return Vec::new();
     }
     if steps.iter().filter(|step| step.has("task")).count() != 1 {
@@ -73,7 +73,7 @@ pub(super) fn read_variants<'t>(
             {
                 reader.error(
                     text,
-                    "a variant's steps only break the cluster, or solve the task: they show no text",
+                    "a variant's steps can only break the cluster or solve the task: they can't show text",
                 );
             }
         }
@@ -122,7 +122,7 @@ impl<'t> Variant<'t> {
             why: self.markdown_of("explanation"),
         });
         let evidence = StepKind::Say(format!(
-            "# The shortest way to the evidence\n\n{}",
+            "# The quickest way to find it\n\n{}",
             self.markdown_of("evidence")
         ));
 

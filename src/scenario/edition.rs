@@ -96,7 +96,7 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
         if majors.len() > CHANGES_MAX {
             reader.error(
                 span,
-                format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"),
+                format!("`since` and `until` can change the steps at no more than {CHANGES_MAX} PostgreSQL versions"),
             );
             return BTreeSet::new();
         }
@@ -140,7 +140,7 @@ pub(super) fn read_steps_per_edition(
     editions: Vec<Edition>,
     additions: Option<TaskAdditions>,
 ) -> Vec<(Edition, Vec<SpannedStep>)> {
-    let too_many = format!("a lesson has at most {STEPS_MAX} steps");
+    let too_many = format!("a lesson can have at most {STEPS_MAX} steps");
     if let Some(first_excess) = tables.get(2 * STEPS_MAX) {
         reader.error(first_excess.heading.clone(), too_many);
         return Vec::new();
@@ -171,7 +171,7 @@ pub(super) fn read_steps_per_edition(
 
                 if sequence.bytes > TEXT_MAX {
                     let why = format!(
-                        "with its repetitions a lesson has at most {} MiB of text",
+                        "a lesson can have at most {} MiB of text, including repeated steps",
                         TEXT_MAX >> 20
                     );
                     reader.error(table.heading.clone(), why);
@@ -233,7 +233,7 @@ impl StepSequence {
             if step.is_solution {
                 reader.error(
                     spanned.span.clone(),
-                    "a text in a solution is never shown: put it after the goal",
+                    "text in a solution is never shown: put it after the goal",
                 );
             }
             self.reveal(Some(&spanned.span));

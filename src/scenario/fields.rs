@@ -40,15 +40,15 @@ impl FieldKind {
     /// What is expected, for messages.
     pub fn describe_expected_value(self) -> String {
         match self {
-            Self::Text => "a text in quotes".to_owned(),
-            Self::Texts => "a text in quotes, or several in brackets".to_owned(),
-            Self::List => "several texts in brackets".to_owned(),
+            Self::Text => "a quoted string".to_owned(),
+            Self::Texts => "a quoted string, or several in brackets".to_owned(),
+            Self::List => "a list of strings in brackets".to_owned(),
             Self::Integer(from, to) => format!("a whole number from {from} to {to}"),
             Self::Integers(from, to) => format!("a whole number from {from} to {to}, or several in brackets"),
             Self::Flag => "true or false".to_owned(),
             Self::Time => "a time, like \"5s\", \"250ms\" or \"1m 30s\"".to_owned(),
             Self::Date => "a date, like \"2027-01-15 18:00 Europe/Berlin\"".to_owned(),
-            Self::Scalar => "a text, a number, true or false".to_owned(),
+            Self::Scalar => "a string, a number, true or false".to_owned(),
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Rate => "a number of writes per second (1 to 1000000) or \"max\"".to_owned(),
             Self::Rows => "rows in brackets, each in brackets: [[\"a\", 1], [\"b\", 2]]".to_owned(),
@@ -141,36 +141,40 @@ pub static LESSON: TableSchema = TableSchema {
     what: "a lesson",
     fields: &[
         required_field("title", FieldKind::Text, "what it is called"),
-        required_field("summary", FieldKind::Text, "what one will see, in a line"),
+        required_field(
+            "summary",
+            FieldKind::Text,
+            "a one-line summary of what the learner will see",
+        ),
         optional_field("level", FieldKind::Text, "the intended audience"),
-        optional_field("minutes", FieldKind::Integer(1, 600), "how long it takes, with reading"),
+        optional_field(
+            "minutes",
+            FieldKind::Integer(1, 600),
+            "how long it takes, including reading",
+        ),
         optional_field(
             "requires",
             FieldKind::Integer(10, 99),
-            "the major version of PostgreSQL that it needs at least",
+            "the oldest major version of PostgreSQL that it supports",
         ),
         optional_field(
             "cluster",
             FieldKind::Table(&CLUSTER),
             "the nodes; p with two standbys when left out",
         ),
-        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
+        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings for every node"),
         optional_field("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
-        optional_field(
-            "vars",
-            FieldKind::Scalars,
-            "what ${name} stands for in the texts of the steps",
-        ),
+        optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the steps' text"),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field(
             "variant",
             FieldKind::Tables(&VARIANT),
-            "the causes of a drill: each play draws one for the lesson's task",
+            "a drill's possible causes: each run picks one for the lesson's task",
         ),
         optional_field(
             "own_server",
             FieldKind::Texts,
-            "the recipes of the cheat sheet that the lesson ends with",
+            "the cheat sheet recipes that the lesson ends with",
         ),
         optional_field(
             "see_also",
@@ -186,7 +190,7 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field(
             "original_has_sql",
             FieldKind::Flag,
-            "gives the learner the rights that the original does; `replab student-copy` sets it",
+            "gives the learner the same privileges as the original; `replab student-copy` sets it",
         ),
     ],
 };
@@ -225,7 +229,7 @@ static VARIANT: TableSchema = TableSchema {
             FieldKind::Integer(0, 99),
             "how many servers that repair rebuilds; default: 0",
         ),
-        optional_field("hint", FieldKind::Texts, "hints that follow those of the task"),
+        optional_field("hint", FieldKind::Texts, "hints shown after the task's own"),
         optional_field(
             "step",
             FieldKind::Tables(&STEP),
@@ -296,14 +300,10 @@ static RECIPE: TableSchema = TableSchema {
         optional_field("name", FieldKind::Text, "what `own_server` calls a shipped recipe"),
         required_field("title", FieldKind::Text, "what it achieves"),
         optional_field("text", FieldKind::Text, "what to know first, in markdown"),
-        optional_field(
-            "needs",
-            FieldKind::Texts,
-            "the recipes of the cheat sheet that must be followed before it",
-        ),
+        optional_field("needs", FieldKind::Texts, "the cheat sheet recipes to follow first"),
         required_field("commands", FieldKind::Text, "what to type"),
         optional_field("query", FieldKind::Text, "the query that shows the effect"),
-        optional_field("manual", FieldKind::Text, "the address of a page of the manual"),
+        optional_field("manual", FieldKind::Text, "the URL of a page in the manual"),
     ],
 };
 
@@ -314,7 +314,7 @@ pub static TOPOLOGY: TableSchema = TableSchema {
         CLIENTS,
         DISTANCES,
         SUBSCRIPTIONS,
-        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
+        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings for every node"),
     ],
 };
 
@@ -340,7 +340,7 @@ static CLUSTER: TableSchema = TableSchema {
         optional_field(
             "etcd",
             FieldKind::Integer(1, 3),
-            "with patroni: etcd's members, 1 or 3; default: 1",
+            "with patroni: the number of etcd members, 1 or 3; default: 1",
         ),
         optional_field("haproxy", FieldKind::Flag, "with patroni: the shells have HAProxy"),
         CLIENTS,
@@ -363,7 +363,7 @@ static SUBSCRIPTION: TableSchema = TableSchema {
         optional_field(
             "origin",
             FieldKind::Word(&["none", "any"]),
-            "none: only what is written there itself (PostgreSQL 16 and later); any: also what it got from others",
+            "none: only changes made on the publisher (PostgreSQL 16 and later); any: also those it received",
         ),
     ],
 };
@@ -390,7 +390,11 @@ static DISTANCE: TableSchema = TableSchema {
 static NODE: TableSchema = TableSchema {
     what: "a node",
     fields: &[
-        required_field("name", FieldKind::Text, "its name: a-z, 0-9 and _, a letter first"),
+        required_field(
+            "name",
+            FieldKind::Text,
+            "its name: a-z, 0-9 and _, starting with a letter",
+        ),
         optional_field("follows", FieldKind::Text, "the node it follows; omit for the primary"),
         optional_field(
             "group",
@@ -408,7 +412,7 @@ static WRITER: TableSchema = TableSchema {
         optional_field(
             "rate",
             FieldKind::Rate,
-            "writes per second over all clients, or \"max\"",
+            "writes per second across all clients, or \"max\"",
         ),
         optional_field(
             "commit",
@@ -433,7 +437,7 @@ pub static GOAL_QUERY: TableSchema = TableSchema {
             "the query; the lab repeats it, read-only, as the lesson's role",
         ),
         required_field("on", FieldKind::Text, "the node that runs it"),
-        optional_field("value", FieldKind::Scalar, "it must give one row with this one value"),
+        optional_field("value", FieldKind::Scalar, "it must return one row with this one value"),
         optional_field("name", FieldKind::Text, "what the screen calls it; default: its text"),
     ],
 };
@@ -450,7 +454,7 @@ static FEEDBACK: TableSchema = TableSchema {
         optional_field(
             "sql",
             FieldKind::Text,
-            "instead of say: a query that gives the sentence, or NULL",
+            "instead of say: a query that returns the sentence, or NULL",
         ),
         optional_field(
             "shell",
@@ -477,7 +481,7 @@ pub static STEP: TableSchema = TableSchema {
         optional_field(
             "do",
             FieldKind::Texts,
-            "commands, each when the one before it is done; in a solution, \"hint 3\" stands for those of that hint",
+            "commands, run one after another; in a solution, \"hint 3\" stands for those of that hint",
         ),
         optional_field(
             "wait",
@@ -497,16 +501,16 @@ pub static STEP: TableSchema = TableSchema {
         optional_field(
             "sql",
             FieldKind::Text,
-            "SQL on a node, and what it must give; an error that isn't expected ends the lesson",
+            "SQL on a node, and what it must return; an unexpected error ends the lesson",
         ),
         optional_field("pause", FieldKind::Time, "waits that long; the cluster keeps running"),
         optional_field(
             "task",
             FieldKind::Text,
-            "what the learner is to reach, in markdown: it stays until the goal is reached",
+            "what the learner must achieve, in markdown: it stays until the goal is reached",
         ),
         optional_field("chapter", FieldKind::Text, "a chapter of that name starts here"),
-        optional_field("hint", FieldKind::Texts, "hints for the learner, the mildest first"),
+        optional_field("hint", FieldKind::Texts, "hints for the learner, gentlest first"),
         optional_field("note", FieldKind::Text, "shown only to the presenter"),
         optional_field("name", FieldKind::Text, "what the step is called in reports"),
         optional_field(
@@ -538,19 +542,19 @@ pub static STEP: TableSchema = TableSchema {
             &TEXTS,
             "at",
             FieldKind::List,
-            "what to look at: nodes and parts of the screen; of ask: with the answer",
+            "what to look at: nodes and parts of the screen; for ask: shown with the answer",
         ),
         action_specific_field(
             &TEXTS,
             "show",
             FieldKind::List,
-            "the metrics that the text mentions, shown with it: \"waiting\", \"lsn(p)\"; of ask: with the answer",
+            "the metrics that the text mentions, shown with it: \"waiting\", \"lsn(p)\"; for ask: with the answer",
         ),
         action_specific_field(
             &["observe", "ask"],
             "holds",
             FieldKind::Text,
-            "a condition that must hold while the text is read; of ask: while the answer is",
+            "a condition that must hold while the text is read; for ask: while the answer is read",
         ),
         action_specific_field(
             &["do"],
@@ -581,7 +585,7 @@ pub static STEP: TableSchema = TableSchema {
             &["do", "sql"],
             "refused",
             FieldKind::Text,
-            "a part of the message with which the lab or PostgreSQL must refuse",
+            "the lab or PostgreSQL must refuse with a message that contains this",
         ),
         action_specific_field(
             &["do", "sql"],
@@ -635,7 +639,7 @@ pub static STEP: TableSchema = TableSchema {
             &["do", "wait", "expect", "sql", "task"],
             "within",
             FieldKind::Time,
-            "the time it may take; of do: each command; of task: the goal, after the last step of a solution",
+            "the time limit; for do: per command; for task: to reach the goal after a solution's last step",
         ),
         action_specific_field(
             &["expect", "task"],
@@ -649,7 +653,7 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Integer(0, 1000),
             "what a right first answer, or the learner's own solution, is worth; default: 1",
         ),
-        action_specific_field(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
+        action_specific_field(&["ask"], "choices", FieldKind::List, "the possible answers, 2 to 9"),
         action_specific_field(
             &["ask"],
             "answer",
@@ -672,7 +676,7 @@ pub static STEP: TableSchema = TableSchema {
             &["sql"],
             "on",
             FieldKind::Text,
-            "the node; a session that is open knows it",
+            "the node; not needed for a session that is already open",
         ),
         action_specific_field(
             &["sql"],
@@ -690,15 +694,15 @@ pub static STEP: TableSchema = TableSchema {
             &["sql"],
             "value",
             FieldKind::Scalar,
-            "it must give one row with this one value",
+            "it must return one row with this one value",
         ),
-        action_specific_field(&["sql"], "rows", FieldKind::Rows, "it must give exactly these rows"),
+        action_specific_field(&["sql"], "rows", FieldKind::Rows, "it must return exactly these rows"),
         action_specific_field(&["sql"], "error", FieldKind::Text, "it must fail with this SQLSTATE"),
         action_specific_field(
             &["sql"],
             "notice",
             FieldKind::Text,
-            "a notice or warning must have this in it",
+            "a notice or warning must contain this",
         ),
     ],
 };

@@ -77,7 +77,7 @@ pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics>
         };
         let topology = cluster::read_explicit_topology(&mut reader, &file);
         if topology.nodes.is_empty() && !reader.has_errors() {
-            reader.error(0..0, "a topology has at least one [[node]]");
+            reader.error(0..0, "a topology needs at least one [[node]]");
         }
 
         add_settings_to_topology(&mut reader, &file, topology)
@@ -246,7 +246,7 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
         } else if let Err(why) = settings::check_name(name, reader.allows_shell) {
             reader.error(key.span(), why);
         } else if value.contains('\n') {
-            reader.error(span.clone(), "the value of a setting has one line");
+            reader.error(span.clone(), "a setting's value must be on one line");
         } else if let Err((severity, why)) = settings::check_value(name, &value, SettingContext::Start) {
             reader.report(span.clone(), why, severity);
         }

@@ -193,7 +193,7 @@ impl FlowChecker<'_, '_> {
                 if !spanned.has_within {
                     self.reader.warning(
                         span,
-                        "a wait without a deadline: add within = \"10s\", or what it may take",
+                        "a wait without a deadline: add within = \"10s\", or however long it may take",
                     );
                 }
             }
@@ -265,7 +265,7 @@ impl FlowChecker<'_, '_> {
             (None, false) => {
                 let hint = match closest_spelling(session.as_str(), self.sessions.keys().map(NodeName::as_str)) {
                     Some(near) => format!("did you mean `{near}`?"),
-                    None => "its first step says where: on = \"p\"".to_owned(),
+                    None => "its first step must name a node: on = \"p\"".to_owned(),
                 };
                 self.reader.error(
                     span.clone(),
@@ -341,7 +341,7 @@ impl FlowChecker<'_, '_> {
             }
             None if condition.needs_group_name() && !names.is_empty() => {
                 let choices: Vec<String> = names.iter().map(|name| format!("`{quantity}({name})`")).collect();
-                Some(format!("of which group? {}", choices.join(" or ")))
+                Some(format!("name the group: {}", choices.join(" or ")))
             }
             _ => None,
         }

@@ -96,7 +96,8 @@ pub(super) fn check_steps(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) 
         .flat_map(|step| FIELDS.into_iter().flat_map(move |field| step.texts(field)));
     for text in texts.filter(|text| text.text.contains([']', '<', '*'])) {
         if is_code_without_fences(&text.text) {
-            let message = "indented text is no code block, so its stars become emphasis: put it between lines of ```";
+            let message =
+                "indented text is not a code block, so its stars become emphasis: put it between lines of ```";
             reader.warning(text.span.clone(), message);
         }
 

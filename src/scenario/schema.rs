@@ -17,8 +17,8 @@ const NEEDS: [(&str, &[&str]); 4] = [
 pub fn lesson_json_schema() -> Value {
     let mut schema = table_json_schema(&LESSON);
     schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
-    schema["title"] = json!("A scenario of replab");
-    schema["description"] = json!("One TOML file, one lesson. docs/reference/scenario-format.md says more.");
+    schema["title"] = json!("A replab scenario");
+    schema["description"] = json!("One TOML file, one lesson. See docs/reference/scenario-format.md.");
     schema
 }
 

@@ -130,19 +130,19 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
     match (setting.change, when, setting.kind) {
         ("fixed", ..) => error("can't be set: it is fixed when a server is built or initialised"),
         ("restart", SettingContext::Reload, _) => {
-            error("changes with a restart only; give it in [settings], for the whole lesson")
+            error("needs a restart to change; set it in [settings], for the whole lesson")
         }
-        (.., "bool") if !is_bool(value) => error(&format!("is on or off, not `{value:.30}`")),
+        (.., "bool") if !is_bool(value) => error(&format!("must be on or off, not `{value:.30}`")),
         (.., "integer" | "real") => match setting.check_number(value.trim()) {
             Ok(()) => Ok(()),
-            Err(expected) => error(&format!("is {expected}, not `{value:.30}`")),
+            Err(expected) => error(&format!("must be {expected}, not `{value:.30}`")),
         },
         // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
             Err((
                 Severity::Warning,
                 format!(
-                    "`{name}` is one of {}, not `{value:.30}`",
+                    "`{name}` should be one of {}, not `{value:.30}`",
                     setting.words.replace(',', ", ")
                 ),
             ))
@@ -265,7 +265,7 @@ mod tests {
             ("max_wal_size", "64", None),
             ("log_line_prefix", "anything %m", None),
             ("deadlock_timeout", "5 parsecs", Some("one of us, ms")),
-            ("shared_buffers", "16MB", Some("restart only")),
+            ("shared_buffers", "16MB", Some("needs a restart")),
             ("block_size", "8192", Some("can't be set")),
             ("extension.own", "x", None),
             ("log_file_mode", "0640", None),

@@ -60,7 +60,7 @@ type Repetition = Option<(&'static str, String)>;
 pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
     match (step.number("repeat"), step.key_span("each")) {
         (Some(_), Some(each)) => {
-            reader.error(each, "either repeat or each, not both");
+            reader.error(each, "use either repeat or each, not both");
             Vec::new()
         }
         // One more than a lesson may have is enough for the diagnostic.
@@ -207,7 +207,10 @@ impl StepParser<'_, '_> {
                 } else {
                     actions.join(" and ")
                 };
-                let message = format!("a step is exactly one of {}; this one has {what}", ACTIONS.join(", "));
+                let message = format!(
+                    "a step needs exactly one of {}; this one has {what}",
+                    ACTIONS.join(", ")
+                );
                 self.reader.error(second.unwrap_or(table.heading.clone()), message);
             }
             return None;
@@ -323,7 +326,7 @@ impl StepParser<'_, '_> {
         if let Some(first_excess) = texts.get(STEPS_MAX) {
             self.reader.error(
                 first_excess.span.clone(),
-                format!("a step has at most {STEPS_MAX} commands"),
+                format!("a step can have at most {STEPS_MAX} commands"),
             );
             return None;
         }
@@ -410,7 +413,7 @@ impl StepParser<'_, '_> {
             );
         } else if !missing.is_empty() {
             self.reader
-                .error(span.clone(), format!("a question without {}", missing.join(", ")));
+                .error(span.clone(), format!("this question is missing {}", missing.join(", ")));
         }
 
         if let Some(choices_span) = self.table.value_span("choices") {
@@ -425,7 +428,7 @@ impl StepParser<'_, '_> {
                 );
             }
             if !(2..=9).contains(&choices.len()) {
-                self.reader.error(choices_span, "a question has 2 to 9 choices");
+                self.reader.error(choices_span, "a question must have 2 to 9 choices");
             }
         }
 
@@ -433,7 +436,7 @@ impl StepParser<'_, '_> {
         let answer = self.table.number("answer")?.checked_sub(1)? as usize;
         let why = why?;
         if answer >= choices.len() {
-            let message = format!("there are {} choices; answer is one of 1 to {0}", choices.len());
+            let message = format!("there are {} choices; answer must be from 1 to {0}", choices.len());
             self.reader.error(self.table.value_span("answer")?, message);
             return None;
         }
@@ -464,7 +467,7 @@ impl StepParser<'_, '_> {
         }
 
         if node.is_none() && !table.has("session") {
-            self.reader.error(span.clone(), "sql needs its node: on = \"p\"");
+            self.reader.error(span.clone(), "sql needs a node: on = \"p\"");
             return None;
         }
 
@@ -500,7 +503,7 @@ impl StepParser<'_, '_> {
         let one = self.table.value("value");
         let many = self.table.value("rows").and_then(DeValue::as_array);
         if one.is_some() && many.is_some() {
-            self.reader.error(span.clone(), "either value or rows, not both");
+            self.reader.error(span.clone(), "use either value or rows, not both");
         }
 
         let cells = |row: &DeValue<'_>| -> Vec<String> {
@@ -537,12 +540,14 @@ impl StepParser<'_, '_> {
             if rows.is_some() {
                 self.reader.error(
                     span.clone(),
-                    "a failing statement returns no rows: either error or value and rows",
+                    "a failing statement returns no rows: use either error or value and rows",
                 );
             }
             if !is_sqlstate(text) {
-                self.reader
-                    .error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
+                self.reader.error(
+                    span.clone(),
+                    "an SQLSTATE is five characters from 0-9 and A-Z, like \"25006\"",
+                );
             }
         }
 

@@ -195,7 +195,7 @@ impl<'a> FileReader<'a> {
                         Some(table) => self.check_shape(table, shape, item.span()),
                         None => self.error(
                             item.span(),
-                            format!("{} is a table, not {}", shape.what, describe_value_type(value)),
+                            format!("{} must be a table, not {}", shape.what, describe_value_type(value)),
                         ),
                     }
                 }
@@ -224,7 +224,7 @@ impl<'a> FileReader<'a> {
                 if let Some(item) = items.iter().find(|item| !item.get_ref().is_str()) =>
             {
                 let message = format!(
-                    "each item of `{}` is a text in quotes, not {}",
+                    "each item of `{}` must be a quoted string, not {}",
                     field.name,
                     display_value(item.get_ref())
                 );
@@ -232,7 +232,7 @@ impl<'a> FileReader<'a> {
             }
             (kind, value) => {
                 let message = format!(
-                    "`{}` is {}, not {}",
+                    "`{}` must be {}, not {}",
                     field.name,
                     kind.describe_expected_value(),
                     display_value(value)

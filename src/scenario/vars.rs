@@ -23,7 +23,7 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
     if vars.fields.len() > VARS_MAX {
         reader.error(
             file.key_span("vars").unwrap_or(0..0),
-            format!("a lesson has at most {VARS_MAX} variables"),
+            format!("a lesson can have at most {VARS_MAX} variables"),
         );
         return Vars::new();
     }
@@ -69,7 +69,7 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
         };
         out.push_str(value);
         if out.len() > MAX_EXPANDED_LEN {
-            return Err((name, "the text is too long with its variables".to_owned()));
+            return Err((name, "the text is too long once its variables are expanded".to_owned()));
         }
         rest = after;
     }

@@ -62,7 +62,7 @@ impl View {
         );
         if is_action || needs_present {
             let why = if live {
-                "this is the past: t returns to now"
+                "viewing the past: t returns to now"
             } else {
                 "a recording can't be changed"
             };

@@ -94,7 +94,7 @@ fn draw_with_screen_setup(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut 
 fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
     let area = buf.area;
     let text = format!(
-        "replab needs {}×{}; this terminal has {}×{}. Make it larger, or q to quit.",
+        "replab needs {}×{}; this terminal is {}×{}. Enlarge it, or press q to quit.",
         MIN_SIZE.0, MIN_SIZE.1, area.width, area.height
     );
     widgets::draw_centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));

@@ -145,8 +145,12 @@ impl WriterClient {
             done = timeout(LOGIN_TIMEOUT, work) => done,
             () = target_changed.cancelled() => return Err(SessionEnd::Cancelled),
         };
-        let (wire, insert) = done
-            .map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
+        let (wire, insert) = done.map_err(|_| {
+            SessionEnd::Lost(format!(
+                "no answer to the login attempt within {} s",
+                LOGIN_TIMEOUT.as_secs()
+            ))
+        })??;
 
         let cancelled = Box::pin(target_changed.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);

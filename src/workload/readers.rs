@@ -214,7 +214,12 @@ impl ReaderConnections {
             wire.prepare_read().await.map(|()| wire)
         };
 
-        let timed_out = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs()));
+        let timed_out = |_| {
+            WireError::Lost(format!(
+                "no answer to the login attempt within {} s",
+                LOGIN_TIMEOUT.as_secs()
+            ))
+        };
         let wire = timeout(LOGIN_TIMEOUT, work).await.map_err(timed_out)??;
         Ok(entry.insert(wire))
     }

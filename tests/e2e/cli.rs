@@ -282,7 +282,7 @@ fn programs_of(version: &str) -> tempfile::TempDir {
 #[lab_test]
 fn binaries_are_validated_by_version() {
     let old = "PostgreSQL 14 is too old: replab needs 15 or newer";
-    let new = "PostgreSQL 20 is newer than what replab is made for (15 to 19)";
+    let new = "PostgreSQL 20 is newer than the versions replab supports (15 to 19)";
     for (version, word, part) in [
         ("14.9", "no ", old),
         ("20beta1", "ok ", new),

@@ -294,7 +294,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     };
     until("A talk");
     until("text 1 of");
-    until("now   say Hello one (waits for Space)");
+    until("now   say Hello one (waiting for Space)");
     until("next  ask Which of them? (right is 2: that one)");
     let mut screen = Terminal::start(&env, &["notes"], (80, 24));
     screen.until_text("say Hello one");
@@ -303,7 +303,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     // The lesson continues from here, too.
     screen.keys(" ");
     until("note  Wait for the class to vote.");
-    screen.until_text("waits for an answer");
+    screen.until_text("waiting for an answer");
     screen.until("the note at the left edge", |s| {
         s.lines()
             .any(|l| l.trim() == "Wait for the class to vote.")
@@ -366,7 +366,7 @@ fn one_notes_terminal_follows_a_whole_class() {
         (s.contains("┃ total") && s.contains("┃ 42")).then_some(())
     });
     notes.keys("\x1b");
-    notes.until_text("waits for Space");
+    notes.until_text("waiting for Space");
     notes.until_text("Space next");
     notes.keys("t");
     notes.until_text("The projector shows the past");

@@ -265,7 +265,7 @@ LESSONS='07'
     let sidecar = "a sidecar container relays the links between the nodes";
     assert!(!before.contains(sidecar) && after.contains(sidecar), "{printed}");
     assert!(
-        after.contains("lesson 07 ended with 0") && after.contains("a firewall drops it"),
+        after.contains("lesson 07 ended with 0") && after.contains("a firewall is probably dropping"),
         "{printed}"
     );
     assert_eq!(after.matches("left: 0 containers").count(), 2, "{printed}");

@@ -156,7 +156,7 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
     let up = |fake: &str, more: &[&str]| up_on("", fake, more);
     let full = up_on("size=64m", "", &[]);
     assert!(
-        full.contains("MB are free at") && full.contains("XDG_CACHE_HOME=DIR"),
+        full.contains("MB is free at") && full.contains("XDG_CACHE_HOME=DIR"),
         "{full}"
     );
     let not_run = up_on("noexec", "", &[]);

@@ -77,10 +77,10 @@ fn engine_disconnect_and_reconnect_are_shown() {
     let mut terminal = Terminal::start_in(&env, &[("DOCKER_HOST", &host)], &["up"], SMALL);
     terminal.until_text("● live");
     proxy.cut();
-    terminal.until_text("What you see may be old");
+    terminal.until_text("What you see may be stale");
     terminal.until_text("▲ stale");
     proxy.open(true);
-    terminal.until_no("What you see may be old");
+    terminal.until_no("What you see may be stale");
     terminal.until_text("● live");
     terminal.command("freeze s1");
     terminal.until_text("s1 is frozen");
@@ -120,8 +120,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     // On a busy machine commits wait for s1 before it is frozen, too.
     terminal.until_text("s1 is frozen");
     terminal.until("commits that wait for s1", |s| {
-        // A wide screen has room for more words.
-        let names_s1 = s.contains("needs s1") || s.contains("waits for s1 to flush");
+        let names_s1 = s.contains("needs s1");
         (number_after(s, "Commits waiting")? > 0 && names_s1).then_some(())
     });
     terminal.command("thaw s1");
@@ -238,7 +237,7 @@ fn sizes_windows_and_wrong_keys() {
 
     let mut terminal = sandbox(&env, LARGE);
     terminal.resize(48, 10);
-    terminal.until_text("replab needs 60×16; this terminal has 48×10");
+    terminal.until_text("replab needs 60×16; this terminal is 48×10");
     terminal.resize(1, 1);
     terminal.resize(80, 24);
     terminal.until_text("● live");

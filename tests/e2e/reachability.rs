@@ -273,7 +273,7 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
     assert_eq!(code, Some(4), "{out}{err}");
 
     for part in [
-        "no connection of a container reaches this host",
+        "containers can't connect to this host",
         "sudo iptables -I INPUT",
         "--runtime process",
     ] {
@@ -284,7 +284,7 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
         let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "host"]);
         assert_eq!(code, Some(0), "{out}{err}");
         assert!(
-            err.contains("a firewall drops it") && err.contains("using the programs in"),
+            err.contains("a firewall is probably dropping") && err.contains("using the programs in"),
             "{err}"
         );
         let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");

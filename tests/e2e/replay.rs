@@ -48,7 +48,7 @@ fn a_live_lab_is_rewound_and_resumed() {
     terminal.until_no("Time travel");
     terminal.until("an older LSN", |s| (highest_lsn(s)? < now).then_some(()));
     terminal.keys("f");
-    terminal.until_text("this is the past");
+    terminal.until_text("viewing the past");
     terminal.keys("\x1b[D");
     let there = terminal.until("five seconds earlier", |s| {
         clock(s, "◀ the past").filter(|at| *at <= up + 2)

@@ -174,7 +174,7 @@ fn errors_in_a_course_file_have_a_position_and_a_next_step() {
             "another part has this title",
         ),
         ("title = 'T'".to_owned(), 1, "needs a [[part]]"),
-        (one_part("", "'07'"), 1, "warning: intro.toml is in no part"),
+        (one_part("", "'07'"), 1, "warning: intro.toml is not listed in any part"),
     ] {
         let dir = folder(&["intro.toml", "more/Intro.toml", "more/index.toml"], &course);
         symlink(outside.path().join("other.toml"), dir.path().join("more/link.toml")).unwrap();
@@ -221,7 +221,7 @@ fn lesson_files_are_found_in_any_case_of_their_extension_and_any_form_of_their_a
 fn refusals_of_a_folder_name_their_cause() {
     let refusal = |dir: &TempDir| Course::open(dir.path()).unwrap_err().to_string();
     let dir = folder(&["a.toml"], &one_part("", "'a.toml', 7"));
-    assert!(refusal(&dir).contains("each item of `lessons` is a text in quotes, not 7"));
+    assert!(refusal(&dir).contains("each item of `lessons` must be a quoted string, not 7"));
 
     let utf16: Vec<u8> = "\u{feff}title = 'T'"
         .encode_utf16()

@@ -765,7 +765,7 @@ fn a_learner_goes_to_the_group_first() {
     let elsewhere = asks(0);
     let there = asks(1);
     assert!(
-        elsewhere.contains("select a server of the group b with the arrow keys, press s and choose it there"),
+        elsewhere.contains("select a server in group b with the arrow keys, press s and choose it there"),
         "{elsewhere}"
     );
     assert!(there.contains("Your turn  press S, or type :sync"), "{there}");

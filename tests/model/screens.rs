@@ -184,8 +184,8 @@ fn reads() {
     );
     let mut unserved = read_from(crate::support::models::loaded());
     unserved.groups[0].readers.targets.nodes.clear();
-    unserved.groups[0].readers.pulse.last_error = Some("s1: no answer to the log-in within 3 s".into());
-    assert!(picture(&unserved, &view(), (160, 45)).contains("(no server answers)"));
+    unserved.groups[0].readers.pulse.last_error = Some("s1: no answer to the login attempt within 3 s".into());
+    assert!(picture(&unserved, &view(), (160, 45)).contains("(no server responding)"));
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn faults() {
     both("waiting_election", &crate::support::models::waiting_election(), &view());
     let waits = picture(&crate::support::models::waiting_election(), &view(), (80, 24));
     assert!(
-        waits.contains("the election waits for s2") && waits.contains("heartbeat off"),
+        waits.contains("election waiting for s2") && waits.contains("heartbeat off"),
         "{waits}"
     );
 
@@ -311,13 +311,13 @@ fn commits_on_an_unresponsive_server_are_unknown() {
     );
     let drawn = text(|p| p.unreachable = Some((crate::support::models::at(1.0), "timed out".into())));
     assert!(
-        drawn.contains("p does not answer: unknown whether commits are blocked."),
+        drawn.contains("p isn't responding, so commits may or may not be blocked."),
         "{drawn}"
     );
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
     let drawn = text(|p| p.state = replab_model::cluster::nodes::sample::NodeState::Exited(None));
     assert!(
-        drawn.contains("p is down. The commits that waited there got no answer.") && !drawn.contains("None:"),
+        drawn.contains("p is down. Commits waiting there got no answer.") && !drawn.contains("None:"),
         "{drawn}"
     );
 }
@@ -342,7 +342,7 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
     let drawn = text(|m| m.groups[0].nodes[2].state = replab_model::cluster::nodes::sample::NodeState::Frozen);
     assert!(
-        drawn.contains("and then commits still wait: s2 comes next and does not answer"),
+        drawn.contains("and then commits still wait: s2 is next and isn't responding"),
         "{drawn}"
     );
     let drawn = text(|m| m.groups[0].nodes[0].sample.as_mut().unwrap().senders.truncate(1));

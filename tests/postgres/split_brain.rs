@@ -97,7 +97,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
             drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("Commits waiting on p: 4"),
             "{drawn}"
         );
-        assert!(!drawn.contains("waits for an answer"), "{drawn}");
+        assert!(!drawn.contains(" to respond"), "{drawn}");
     }
 
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, rule);

@@ -445,7 +445,7 @@ impl<'a> ChaosRun<'a> {
 
             let mut health = repair::check_healthy(self.model(), idle_since);
             if health.is_ok() && self.model().ledger.counts().acked <= acked_before {
-                health = Err("no write is acknowledged".to_owned());
+                health = Err("no writes are being acknowledged".to_owned());
             }
 
             let rebuilt = self

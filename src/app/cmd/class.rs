@@ -18,7 +18,7 @@ const DEFAULT_MINUTES: u32 = 10;
 /// `length` is the total time; without it, each lesson takes as long as its file says.
 pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
-        let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
+        let why = "--record names one file, but a class has many labs: omit it; each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
     }
 

@@ -95,7 +95,7 @@ impl CleanArgs {
             format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
         } else if orphaned.is_empty() {
             format!(
-                "no lab {} was left behind, and no other lab either",
+                "no lab {} was left behind; there are no leftover labs",
                 escape_control_chars(lab)
             )
         } else {
@@ -119,7 +119,7 @@ pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
         // The labs of such a user run as processes, so cleaning them is a success.
         Err(_) if Engine::is_forbidden() => {
             if !common.quiet {
-                print_message("the Docker engine was not checked: you have no permission to use it")?;
+                print_message("the Docker engine was not checked: you don't have permission to use it")?;
             }
             (None, None)
         }

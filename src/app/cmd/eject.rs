@@ -83,7 +83,7 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
 
     if !copies.is_empty() {
         written += &format!(
-            ". Restored copies are no members of the cluster, and are left out: {}",
+            ". Restored copies are not part of the cluster, so they are left out: {}",
             copies.join(", ")
         );
     }
@@ -95,7 +95,7 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
 
     let omitted = lab.describe_unplanned_subscriptions();
     if !omitted.is_empty() {
-        written += &format!(". Made by hand, and left out: {}", omitted.join(", "));
+        written += &format!(". Left out because they were created by hand: {}", omitted.join(", "));
     }
     Ok(written)
 }

@@ -32,8 +32,9 @@ const DEFAULT_SIZE: (u16, u16) = (100, 30);
 pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
-        let why =
-            format!("-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving");
+        let why = format!(
+            "-o names one file, but --svg was given {count} times: omit it, export them one by one, or use --moving"
+        );
         bail!(UsageError(why));
     }
 

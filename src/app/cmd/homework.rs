@@ -57,13 +57,13 @@ pub fn write_student_copy(
         let left_out = match copy.solution_hints {
             0 => String::new(),
             count => format!(
-                "It also lacks {} that had the solution.\n",
+                "It also leaves out {} that gave away the solution.\n",
                 count_with_noun(count as u64, "hint")
             ),
         };
 
         print(&format!(
-            "Wrote {name} (fingerprint {fingerprint}), without solutions, notes and comments.\n\
+            "Wrote {name} (fingerprint {fingerprint}), without solutions, notes or comments.\n\
              {left_out}\
              It has the goals and the steps that prepare each task. The right answers are encoded, not encrypted.\n\
              Students run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
@@ -171,7 +171,7 @@ fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
     let played = match replay_hand_in(&bytes, || false) {
         Some(Ok(played)) if played.hand_in.name != normalize_name(student) => {
             bail!(
-                "your work is lost: {name} was overwritten with the hand-in of {}",
+                "your work is lost: {name} was overwritten with {}'s hand-in",
                 played.hand_in.name
             )
         }

@@ -34,7 +34,7 @@ pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
         (LESSON.to_owned(), format!("replab play {}", as_shell_argument(file)))
     };
 
-    fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder of {name}: {why}")))?;
+    fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder for {name}: {why}")))?;
     write_new_file(file, &text).map_err(|why| match why.kind() {
         ErrorKind::AlreadyExists => UsageError(format!("{name} already exists: choose another name")),
         _ => UsageError(format!("can't write {name}: {why}")),

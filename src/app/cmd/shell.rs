@@ -21,7 +21,7 @@ use crate::cli::{EarlyExit, GlobalOptions, ShellArgs, UsageError, exit};
 
 /// Runs the shell, and returns its exit code.
 pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
-    common.refuse_if_read_only("a shell can change everything on its node")?;
+    common.refuse_if_read_only("a shell can change anything on its node")?;
     let node: NodeName = node
         .parse()
         .map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;

@@ -30,7 +30,7 @@ pub fn read_check(path: &Path) -> Result<String, UsageError> {
     read.map_err(|why| refuse(&why.to_string()))?;
     if bytes.len() as u64 > MAX_CHECK_BYTES {
         return Err(refuse(
-            "--check takes a few queries, 1 MB at most. A dump belongs after --schema",
+            "--check takes a few queries, 1 MB at most. Use --schema to load a dump",
         ));
     }
 
@@ -132,14 +132,14 @@ impl LabHandle {
                 // Class 57 has the statement timeout, and a server's shutdown.
                 ServerMessage::Error(error) if error.code.starts_with("57") => return Ok(None),
                 ServerMessage::Error(error) => {
-                    return Err(ExamAbort::Usage(format!("the SQL of --check failed: {error}")));
+                    return Err(ExamAbort::Usage(format!("the --check SQL failed: {error}")));
                 }
                 ServerMessage::Tag(_) | ServerMessage::Notice(_) => {}
             }
         }
 
         if !has_query && !response.unfinished {
-            let why = "the file of --check has no query. Write one that returns the rows which must not exist.";
+            let why = "the --check file has no query. Write one that returns the rows which must not exist.";
             return Err(ExamAbort::Usage(why.to_owned()));
         }
 
@@ -232,7 +232,7 @@ impl Examiner<'_> {
 
         match checked {
             None if self.check.is_none() => {}
-            None => report.mark_inconclusive(&format!("The SQL of --check did not finish on {new}."), ""),
+            None => report.mark_inconclusive(&format!("The --check SQL did not finish on {new}."), ""),
             Some((_, 0)) => report.add_to_pass("--check returned no rows."),
             Some((rows, count)) => {
                 let why = format!(

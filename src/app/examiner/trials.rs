@@ -62,7 +62,7 @@ impl TrialRoles {
             Trial::Switchover | Trial::Promotion if last_standby.is_none() => Err("The primary has no standby."),
             Trial::Promotion => standby_being_read
                 .filter(|read| standbys.contains(read))
-                .ok_or("The program reads from no standby (REPLAB_STANDBY)."),
+                .ok_or("The program doesn't read from a standby (REPLAB_STANDBY)."),
             _ => last_standby.or(other_primary).ok_or("No other server could take over."),
         }?;
 
@@ -231,7 +231,7 @@ impl Examiner<'_> {
         let statements = (self.cluster.control)(node)?.query_column(&query).await;
         statements
             .map(|all| all.join("; "))
-            .map_err(|why| format!("can't read the roles of {node}: {why}"))
+            .map_err(|why| format!("can't read the roles on {node}: {why}"))
     }
 
     fn release_held_message(&self) {

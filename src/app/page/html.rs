@@ -156,11 +156,11 @@ fn write_player(page: &mut Markup, texts: Markup) {
     page.open("section", &[("id", &"steps"), ("aria-label", &"Texts")]);
     page.text_element(
         "button",
-        &[("id", &"back"), ("title", &"Previous text: key Backspace")],
+        &[("id", &"back"), ("title", &"Previous text (Backspace)")],
         "◀ Back",
     );
-    page.text_element("button", &[("id", &"on"), ("title", &"Key Space")], "Continue");
-    page.text_element("button", &[("id", &"next"), ("title", &"Next text: key n")], "Next ▶")
+    page.text_element("button", &[("id", &"on"), ("title", &"Space bar")], "Continue");
+    page.text_element("button", &[("id", &"next"), ("title", &"Next text (n)")], "Next ▶")
         .close()
         .close();
 }

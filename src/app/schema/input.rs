@@ -108,7 +108,7 @@ impl Lines {
 
             if text[before..].contains(&0) {
                 return Err(io::Error::other(
-                    "it is neither SQL nor an archive of pg_dump. Write one with: pg_dump --file schema.sql",
+                    "it is neither SQL nor a pg_dump archive. Write one with: pg_dump --file schema.sql",
                 ));
             }
 

@@ -164,7 +164,7 @@ impl Writer<'_> {
             ));
         } else if unfinished.copy_data {
             self.script.warnings.push(format!(
-                "{position}: the file ends in the rows of a COPY. If they are complete, add a line with \\."
+                "{position}: the file ends in the middle of COPY data. If the rows are complete, add a line with \\."
             ));
         }
 
@@ -220,7 +220,7 @@ impl Writer<'_> {
 
         let content = input::open(included).map_err(|error| failed(&input::describe_read_error(included, &error)))?;
         let Content::Sql(lines) = content else {
-            return Err(failed("an archive of pg_dump can't be included"));
+            return Err(failed("a pg_dump archive can't be included"));
         };
 
         self.append(b"\n")?;

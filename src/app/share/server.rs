@@ -96,7 +96,9 @@ impl ShareServer {
         };
         let failed = |why: io::Error| match why.kind() {
             ErrorKind::AddrNotAvailable => refused("that is not an address of this machine"),
-            ErrorKind::AddrInUse => format!("can't share at {address}: the port is in use. Name another one, or none"),
+            ErrorKind::AddrInUse => {
+                format!("can't share at {address}: the port is in use. Choose another port, or omit it")
+            }
             _ => refused(&why.to_string()),
         };
         let listener = listener.map_err(failed)?;
@@ -129,7 +131,7 @@ impl ShareServer {
         } else {
             "browsers"
         };
-        format!("listening on {}: {who} see the lab at {}", self.at, self.url())
+        format!("listening on {}: {who} can see the lab at {}", self.at, self.url())
     }
 
     pub(super) fn class_status(&self) -> ClassStatus {

@@ -84,7 +84,7 @@ impl Control {
     pub async fn alter_system(&self, name: &str, value: Option<&str>) -> Result<(), ControlError> {
         if !is_setting_name(name) {
             return Err(ControlError::Malformed(format!(
-                "`{}` can't be a setting's name",
+                "`{}` is not a valid setting name",
                 escape_control_chars(name)
             )));
         }

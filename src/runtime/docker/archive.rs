@@ -158,7 +158,7 @@ pub(super) async fn read_container_file(container: &Container, path: &str) -> Re
         if packed.len() > MAX_READ_BYTES {
             return Err(runtime_error(
                 what,
-                format!("{path} has more than {MAX_READ_BYTES} bytes"),
+                format!("{path} is larger than {MAX_READ_BYTES} bytes"),
             ));
         }
 
@@ -167,10 +167,10 @@ pub(super) async fn read_container_file(container: &Container, path: &str) -> Re
             Err(why) if tries_left == 0 => {
                 return Err(runtime_error(
                     what,
-                    format!("the engine's answer can't be understood: {why}"),
+                    format!("the engine's response can't be parsed: {why}"),
                 ));
             }
-            Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
+            Err(why) => tracing::debug!(what, path, %why, "the engine's response can't be parsed"),
         }
 
         tokio::time::sleep(READ_RETRY_DELAY).await;

@@ -55,7 +55,7 @@ pub fn remove_build(leftover: &Leftover) -> Result<()> {
     if !is_own_build_dir(dir) {
         return Err(runtime_error(
             what,
-            "it isn't an image build's directory, or not this user's",
+            "it isn't an image build directory, or belongs to another user",
         ));
     }
 

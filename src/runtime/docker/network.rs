@@ -151,11 +151,11 @@ async fn create_lab_network(docker: &Docker, owner: &Owner, operation: &str) -> 
         }
     }
 
-    let why = format!("{}; nor does it take any of {SUBNET_TRIES} other subnets", refused.why);
+    let why = format!("{}; {SUBNET_TRIES} other subnets were rejected too", refused.why);
     let hint = refused
         .hint
         .as_deref()
-        .unwrap_or("remove networks that nothing uses: docker network prune");
+        .unwrap_or("remove unused networks: docker network prune");
     Err(error_with_hint(operation, why, hint))
 }
 

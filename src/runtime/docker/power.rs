@@ -168,7 +168,7 @@ impl DockerRuntime {
             }
             self.start_container(name, operation, false).await?;
         }
-        Err(runtime_error(operation, "its container doesn't stay up"))
+        Err(runtime_error(operation, "its container won't stay up"))
     }
 
     /// Starts a stopped container that has its first files.

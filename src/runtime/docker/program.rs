@@ -154,7 +154,7 @@ fn static_program_contents(program: PathBuf) -> ImageContents {
 
 fn no_matching_binary_error(arch: &str) -> RuntimeError {
     let ours = format!("this replab is for {} on {}", env::consts::OS, env::consts::ARCH);
-    let why = format!("a container must carry the links, and it needs a replab for Linux on {arch}; {ours}");
+    let why = format!("the relays must run in a container, which needs a replab for Linux on {arch}; {ours}");
     let hint = format!(
         "set {RELAY_VAR}=FILE to a static replab for Linux on {arch} (docs/reference/platforms.md says how to build one)"
     );

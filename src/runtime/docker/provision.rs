@@ -105,7 +105,7 @@ impl Provision for DockerRuntime {
     async fn read(&self, node: &NodeName, node_path: &NodePath) -> Result<Option<String>> {
         let path = archive::path_in_container(node_path);
         let (_, container) = self
-            .ensure_initial_files_written(node, &format!("read {path} of {node}"))
+            .ensure_initial_files_written(node, &format!("read {path} on {node}"))
             .await?;
         archive::read_container_file(&container, &path).await
     }

@@ -264,8 +264,8 @@ impl LabNetwork {
 
 pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
     let why = format!(
-        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on another machine, or replab \
-         runs in a container"
+        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on another \
+         machine, or replab is running in a container"
     );
     error_with_hint(
         "reach a container's port",
@@ -277,7 +277,7 @@ pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
 /// The error for containers that don't reach this host. If their network may be on this host, it suspects a firewall.
 fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, tried_addresses: &str) -> RuntimeError {
     let what = "link nodes through this host";
-    let why = "no connection of a container reaches this host";
+    let why = "containers can't connect to this host";
     if network_may_be_local {
         let hint = format!(
             "allow it: {}; or omit --relays host, or --runtime process",
@@ -285,7 +285,7 @@ fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, t
         );
         return error_with_hint(
             what,
-            format!("{why} at {tried_addresses}: a firewall drops it, most likely"),
+            format!("{why} at {tried_addresses}: a firewall is probably dropping the packets"),
             hint,
         );
     }

@@ -12,9 +12,9 @@ use super::{DockerRuntime, program, reachability};
 use crate::{Result, lock_ignoring_poison};
 
 /// A reason to use the sidecar, found by the connectivity probe.
-pub const NO_PORTS: &str = "this host does not reach the ports of containers";
+pub const NO_PORTS: &str = "this host can't reach container ports";
 /// See [`NO_PORTS`].
-pub const NO_ROUTE: &str = "containers do not reach this host";
+pub const NO_ROUTE: &str = "containers can't reach this host";
 
 /// Where relays may run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -74,7 +74,7 @@ impl DockerRuntime {
             let reply = node.supervisor.request(&container, Request::Hold).await;
             let end = match code {
                 Some(code) if !matches!(reply, Ok(Reply::ContainerDown)) => ShellOutput::Exit(code),
-                _ => ShellOutput::Lost("its container has stopped, or the engine doesn't answer".to_owned()),
+                _ => ShellOutput::Lost("its container has stopped, or the engine isn't responding".to_owned()),
             };
             let _ = tokio::join!(outputs.send(end), hang_up(&container, &pid_file));
             drop(hold);

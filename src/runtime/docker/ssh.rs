@@ -53,15 +53,15 @@ const HINTS: [(&str, &str); 6] = [
     ),
     (
         "Permission denied",
-        "ssh must get in without a question: add your key to its agent (ssh-add), then try ssh ",
+        "ssh must be able to log in without prompting: add your key to its agent (ssh-add), then try ssh ",
     ),
     (
         "Could not resolve",
-        "correct the host's name, or add it to ~/.ssh/config; then try ssh ",
+        "correct the host name, or add it to ~/.ssh/config; then try ssh ",
     ),
     (
         "Connection refused",
-        "check that the host accepts ssh, and at which port (ssh://USER@HOST:PORT); then try ssh ",
+        "check that the host accepts ssh, and on which port (ssh://USER@HOST:PORT); then try ssh ",
     ),
     ("timed out", "check that the host is on and can be reached: ssh "),
 ];

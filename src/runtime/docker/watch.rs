@@ -128,7 +128,7 @@ impl EngineWatch {
                 event = events.next() => match event {
                     Some(Ok(event)) => self.handle_event(event).await,
                     Some(Err(err)) => return StreamFailure { why: escape_control_chars(&failure::engine_error_message(&err)), is_lost: false },
-                    None => return StreamFailure { why: "the engine ended its stream of events".to_owned(), is_lost: false },
+                    None => return StreamFailure { why: "the engine's event stream ended".to_owned(), is_lost: false },
                 },
                 Some(states) = lists.next() => self.report_missed_exits(states).await,
             }
@@ -242,7 +242,7 @@ impl EngineWatch {
 async fn node_states(docker: &Docker, label: &str) -> Result<NodeStates, String> {
     ping(docker).await?;
     let listed = timeout(LIST_TIMEOUT, listing::list_containers(docker, label)).await;
-    let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
+    let listed = listed.map_err(|_| "the engine didn't list its containers in time".to_owned())?;
     let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
     Ok(listed.into_iter().filter_map(node_state_from_summary).collect())
 }
@@ -294,7 +294,7 @@ async fn ping(docker: &Docker) -> Result<(), String> {
     match timeout(PING_TIMEOUT, docker.ping()).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(err)) => Err(escape_control_chars(&failure::engine_error_message(&err))),
-        Err(_) => Err("the engine doesn't answer".to_owned()),
+        Err(_) => Err("the engine isn't responding".to_owned()),
     }
 }
 

@@ -100,13 +100,15 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
     let lab_file = LabFile::read(dir)
         .ok_or_else(|| runtime_error(&what, "it isn't a replab directory, or belongs to another user"))?;
     if Some(&lab_file.owner) != leftover.owner.as_ref() {
-        return Err(runtime_error(what, "it belongs to another lab by now").with_hint("list again"));
+        return Err(runtime_error(what, "it now belongs to another lab").with_hint("list again"));
     }
     if lab_file.has_live_owner() && !leftover.alive {
         return Err(runtime_error(what, "its owner is still running").with_hint("quit that replab first"));
     }
     if fetch::is_download_in_progress(dir) {
-        return Err(runtime_error(what, "a package client still writes there").with_hint("try again when it has ended"));
+        return Err(
+            runtime_error(what, "a package manager is still writing there").with_hint("try again when it has finished")
+        );
     }
 
     remove_lab_dir(dir)

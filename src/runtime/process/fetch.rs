@@ -146,7 +146,7 @@ impl LockedCache {
     fn begin_installation(&self, prefix: &str, owner: &Owner) -> Result<PendingInstallation> {
         if free_bytes(&self.dir).is_ok_and(|free| free < REQUIRED_BYTES) {
             let why = format!(
-                "less than {} MB are free at {}",
+                "less than {} MB is free at {}",
                 REQUIRED_BYTES / 1_000_000,
                 self.dir.display()
             );
@@ -287,10 +287,10 @@ fn refuse_noexec_filesystem(parent: &Path) -> Result<()> {
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let why = format!(
-                "nothing may be run in {} (a file system mounted noexec)",
+                "nothing can be run in {} (a file system mounted noexec)",
                 parent.display()
             );
-            Err(runtime_error(OPERATION, why).with_hint("name another directory: XDG_CACHE_HOME=DIR"))
+            Err(runtime_error(OPERATION, why).with_hint("choose another directory: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
     }

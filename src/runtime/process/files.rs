@@ -35,7 +35,7 @@ impl ProcessNode {
             Ok(())
         };
 
-        run_blocking(&format!("write files of {}", self.name), write_all).await?
+        run_blocking(&format!("write files on {}", self.name), write_all).await?
     }
 
     /// Reads a file; None if it doesn't exist.
@@ -44,14 +44,19 @@ impl ProcessNode {
         let what = format!("read {}", path.display());
         let read = move || read_without_following_links(&path);
 
-        match run_blocking(&format!("read a file of {}", self.name), read).await? {
+        match run_blocking(&format!("read a file on {}", self.name), read).await? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => text.map(Some).failed(what),
         }
     }
 
     fn path(&self, node_path: &NodePath) -> Result<PathBuf> {
-        let outside = || runtime_error(format!("find {node_path:?} of {}", self.name), "not a name inside it");
+        let outside = || {
+            runtime_error(
+                format!("find {node_path:?} on {}", self.name),
+                "the path is outside the node's directory",
+            )
+        };
         self.dirs.resolve(node_path).ok_or_else(outside)
     }
 }

@@ -177,7 +177,7 @@ impl ProcessNode {
             gone
         };
 
-        if !self.with_data_dir("clear what an earlier server left", clear).await? {
+        if !self.with_data_dir("clean up after an earlier server", clear).await? {
             return Err(runtime_error(
                 format!("start {}", self.name),
                 "processes of an earlier server are still there",
@@ -321,7 +321,7 @@ impl ProcessNode {
             .with_data_dir(&what, |data| tree::try_thaw_all(data, SIGNAL_TIMEOUT))
             .await?
         {
-            return Err(runtime_error(what, "some processes stay stopped"));
+            return Err(runtime_error(what, "some processes are still stopped"));
         }
 
         if self.frozen.swap(false, Ordering::Relaxed) {

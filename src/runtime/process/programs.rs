@@ -131,7 +131,7 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
     let text = output
         .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
         .unwrap_or_default();
-    let (version, major) = parse_version(&text).ok_or("`postgres --version` says nothing useful")?;
+    let (version, major) = parse_version(&text).ok_or("`postgres --version` printed no recognisable version")?;
     Ok(Programs {
         dir: dir.to_owned(),
         version: version.to_owned(),
@@ -207,7 +207,7 @@ fn postgres_not_found_error(
     pg_bin_was_given: bool,
 ) -> RuntimeError {
     let searched = if search_notes.is_empty() {
-        "PATH and the usual directories of distributions hold none".to_owned()
+        "none was found in PATH or in the usual installation directories".to_owned()
     } else {
         format!("looked at {}", search_notes.join("; "))
     };
@@ -224,7 +224,7 @@ pub fn how_to_install(wanted: VersionRequirement) -> String {
     if let Some(command) = install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
         command
     } else if wanted.accepts_any_of(versions::FETCHABLE) {
-        "install micromamba: replab lets it fetch PostgreSQL".to_owned()
+        "install micromamba, so that replab can fetch PostgreSQL".to_owned()
     } else {
         "ask for another version: --postgres 18".to_owned()
     }

@@ -143,7 +143,7 @@ impl ProcessRuntime {
         };
         let is_complete = run_blocking(&what, fill).await?.failed(&what)?;
         if !is_complete {
-            return Err(runtime_error(what, "the template changed while it was copied").with_hint("try again"));
+            return Err(runtime_error(what, "the template changed while it was being copied").with_hint("try again"));
         }
 
         node.write_files(&[files, &node.shell_files()].concat()).await

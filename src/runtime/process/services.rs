@@ -147,7 +147,7 @@ impl Services {
 
         let pid = child.id().map(u32::cast_signed);
         let Some((process, group)) = pid.and_then(Process::with_id).zip(pid.and_then(Pid::from_raw)) else {
-            return Err(runtime_error(what, "it has ended at once"));
+            return Err(runtime_error(what, "it exited immediately"));
         };
         let (ended, has_ended) = watch::channel(false);
         let started = Started {
@@ -233,7 +233,7 @@ impl Services {
     /// Creates the pipe that stands in for a node's watchdog device. Returns its path and its reading end, which stays
     /// open while no Patroni writes.
     pub async fn create_watchdog_pipe(&self, node: &NodeName) -> Result<(PathBuf, pipe::Receiver)> {
-        let what = format!("create the watchdog of {node}");
+        let what = format!("create {node}'s watchdog");
         let home = NodeDirs::in_lab_dir(&self.lab, node).private;
         let path = home.join(WATCHDOG_PIPE);
         let mut mkfifo = self.machine.account.command(Path::new("mkfifo"), &home);
@@ -278,7 +278,7 @@ impl Services {
             .await
             .is_err()
         {
-            let why = format!("it still runs after {} s", limit.as_secs());
+            let why = format!("it is still running after {} s", limit.as_secs());
             return Err(runtime_error(format!("end {service}"), why));
         }
         Ok(())

@@ -151,7 +151,7 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
         for SpannedText { text: entry, span } in table.texts("lessons") {
             count += 1;
             if count > LESSONS_MAX {
-                reader.error(span, format!("a course has at most {LESSONS_MAX} lessons"));
+                reader.error(span, format!("a course can have at most {LESSONS_MAX} lessons"));
                 return all;
             }
 
@@ -183,7 +183,10 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
 /// file systems may ignore case.
 fn check_name<'a>(name: &str, mut earlier: impl Iterator<Item = &'a CourseLesson>) -> Result<(), String> {
     if name.eq_ignore_ascii_case("index") {
-        return Err("a lesson can't be called `index`, because the course's first page is: rename the file".to_owned());
+        return Err(
+            "a lesson can't be called `index`, because the course's first page has that name: rename the file"
+                .to_owned(),
+        );
     }
     match earlier.find(|other| other.name.to_lowercase() == name.to_lowercase()) {
         Some(other) => Err(format!(
@@ -211,7 +214,7 @@ fn find_built_in_lesson(entry: &str) -> Result<String, String> {
     match SHIPPED.iter().find(|(name, _)| matches_name(name, current_name)) {
         Some((name, _)) => Ok((*name).to_owned()),
         None => Err(format!(
-            "there is no built-in lesson `{entry:.80}`, and the name of a file ends in .toml"
+            "there is no built-in lesson `{entry:.80}`, and a file name must end in .toml"
         )),
     }
 }
@@ -281,7 +284,10 @@ fn warn_of_unlisted_files(reader: &mut FileReader<'_>, dir: &Path, lessons: &[Co
         let path = dir.join(&name);
         let is_listed = lessons.iter().any(|lesson| Path::new(&lesson.source) == path);
         if !is_listed {
-            reader.warning(0..0, format!("{name} is in no part, so the course doesn't have it"));
+            reader.warning(
+                0..0,
+                format!("{name} is not listed in any part, so it is left out of the course"),
+            );
         }
     }
 }

@@ -32,7 +32,7 @@ impl StepParser<'_, '_> {
             && let Some(span) = self.table.key_span("feedback")
         {
             self.reader
-                .error(span, format!("feedback has at most {QUERIES_MAX} queries"));
+                .error(span, format!("feedback can have at most {QUERIES_MAX} queries"));
         }
     }
 

@@ -18,7 +18,7 @@ impl StepParser<'_, '_> {
     pub(super) fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
         if !self.table.has("goal") {
             self.reader
-                .error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
+                .error(task_span.clone(), "a task needs a goal: goal = \"waiting = 0\"");
         }
 
         let (conditions, spans) = self.parse_conditions("goal");
@@ -49,7 +49,7 @@ impl StepParser<'_, '_> {
     fn parse_experiments(&mut self) -> (Vec<Experiment>, Vec<Span>) {
         let texts = self.expanded_texts("test");
         if let Some(first_excess) = texts.get(EXPERIMENTS_MAX) {
-            let why = format!("a test has at most {EXPERIMENTS_MAX} experiments");
+            let why = format!("a test can have at most {EXPERIMENTS_MAX} experiments");
             self.reader.error(first_excess.span.clone(), why);
         }
 
@@ -76,16 +76,16 @@ impl StepParser<'_, '_> {
         let is_sequence = matches!(&step.kind, StepKind::Do(_));
         match self.table.key_span("done") {
             Some(key) if !step.by_learner => self.reader.error(key, "`done` belongs to a step with you = true"),
-            Some(key) if step.refused.is_some() => self.reader.error(key, "either done or refused, not both"),
+            Some(key) if step.refused.is_some() => self.reader.error(key, "use either done or refused, not both"),
             None if step.by_learner && !(is_sequence && step.commands().len() == 1) => {
                 let why =
-                    "the learner gives one command at a time: `you` belongs to a `do` with one, unless it has `done`";
+                    "the learner gives one command at a time: `you` needs a `do` with a single command, or else `done`";
                 self.reader.error(span.clone(), why);
             }
             None if step.by_learner && step.commands().iter().any(|command| command.shell_script().is_some()) => {
                 self.reader.warning(
                     span.clone(),
-                    "the lab can't see what is typed in a shell: say in `done` what it leads to",
+                    "the lab can't see what is typed in a shell: describe the expected result in `done`",
                 );
             }
             _ => {}
@@ -117,7 +117,7 @@ impl StepParser<'_, '_> {
         if let Some(first_excess) = tables.get(QUERIES_MAX) {
             self.reader.error(
                 first_excess.heading.clone(),
-                format!("a step has at most {QUERIES_MAX} queries"),
+                format!("a step can have at most {QUERIES_MAX} queries"),
             );
         }
 

@@ -140,7 +140,7 @@ fn describe_step(script: &Script, step_index: usize) -> Option<String> {
     let text = match &step.kind {
         StepKind::Ask(question) => {
             format!(
-                "ask {} (right is {}: {})",
+                "ask {} (answer {}: {})",
                 step.headline(),
                 question.answer + 1,
                 question.correct_choice()
@@ -157,14 +157,14 @@ fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
     match script.progress {
         _ if script.fatal_step_index().is_some() => "stopped: it failed",
         _ if script.is_over() => "over",
-        _ if script.reread.is_some() => "an earlier text is read again",
+        _ if script.reread.is_some() => "rereading an earlier text",
         _ if script.is_fast_forwarding() => "fast-forwarding",
         _ if script.suspending_command(now).is_some() => "paused while the learner experiments; Space resets the lab",
-        StepProgress::AwaitingLearner(_) => "waits for the learner to do it; Space lets the lab do it",
-        StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading time",
-        StepProgress::Reading(_) => "waits for Space",
-        StepProgress::Asking(_) => "waits for an answer",
-        _ if script.has_open_task() => "waits until the goal is reached",
+        StepProgress::AwaitingLearner(_) => "waiting for the learner to do it; Space lets the lab do it",
+        StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading pause",
+        StepProgress::Reading(_) => "waiting for Space",
+        StepProgress::Asking(_) => "waiting for an answer",
+        _ if script.has_open_task() => "waiting until the goal is reached",
         _ => "continues automatically when it is done",
     }
 }

@@ -85,7 +85,7 @@ pub const TABLE: &[KeyBinding] = &[
             .into())
         }),
     )
-    .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
+    .help("rejoin it as a standby: pg_rewind, or else pg_basebackup (asks first)"),
     Node.new_binding(
         &[C('P')],
         "switchover",
@@ -96,13 +96,13 @@ pub const TABLE: &[KeyBinding] = &[
         .help("repoint this standby to another upstream"),
     Node.new_binding(&[C('a')], "add", Action(add_standby))
         .hint(14)
-        .help("add a standby that follows it, by pg_basebackup"),
+        .help("add a standby that follows it, using pg_basebackup"),
     Node.new_binding(
         &[C('d')],
         "remove",
         Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
     )
-    .help("remove it and all its data (asks)"),
+    .help("remove it and all its data (asks first)"),
     Node.new_binding(
         &[C('i')],
         "SQL",
@@ -137,7 +137,7 @@ pub const TABLE: &[KeyBinding] = &[
     Rule.new_binding(&[C('s')], "edit rule", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
         .hint(12)
         .offers(&["sync"])
-        .help("edit the synchronous rule, with what it means"),
+        .help("edit the synchronous rule, and see what it means"),
     Rule.new_binding(
         &[C('l')],
         "commit level",
@@ -145,12 +145,12 @@ pub const TABLE: &[KeyBinding] = &[
     )
     .help("cycle the writer's synchronous_commit: off, local, remote_write, on, remote_apply"),
     Rule.new_binding(&[C('c')], "cancel", Action(cancel_waiting_commit))
-        .help("cancel the commits that wait for a standby; they stay committed on the primary"),
+        .help("cancel the commits waiting for a standby; they stay committed on the primary"),
     Writes
         .new_binding(&[C('w')], "writer", Open(|_, _| Ok(Box::new(WriterWindow { line: 0 }))))
         .hint(7)
         .offers(&["clients", "rate", "commit"])
-        .help("clients, rate and level of the writer"),
+        .help("the writer's clients, rate and commit level"),
     Writes
         .new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m))))
         .help("pause or resume the writer"),
@@ -179,7 +179,7 @@ pub const TABLE: &[KeyBinding] = &[
             "client",
             Open(|_, _| Ok(Box::new(ClientWindow { scrolled_back: 0 }))),
         )
-        .help("what one client sent, and what came back, warnings too"),
+        .help("what one client sent, and what came back, with any warnings"),
     Writes
         .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
         .help("the last verdict, node by node: present, missing, stranded"),
@@ -202,12 +202,12 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(
             DIGITS,
             "answer",
-            Send(|_, _| Err("no question is asked now".to_owned())),
+            Send(|_, _| Err("there is no question to answer".to_owned())),
         )
-        .help("answer the lesson's question; while one is asked, 1 does that too"),
+        .help("answer the lesson's question; while one is open, 1 does that too"),
     Lesson
         .new_binding(&[C('H')], "hint", Send(show_next_hint))
-        .help("a hint, where the lesson has one for this step"),
+        .help("a hint, if the lesson has one for this step"),
     Lesson
         .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
         .help("go back to the previous text"),
@@ -220,16 +220,16 @@ pub const TABLE: &[KeyBinding] = &[
         .help("to the start of this chapter, or to the next one; the cluster is rebuilt to that point"),
     Lesson
         .new_binding(&[C('A')], "autoplay", Send(toggle_autoplay))
-        .help("toggle autoplay: the lesson continues after a reading time; questions always wait"),
+        .help("toggle autoplay: the lesson continues after a reading pause; questions always wait"),
     Lesson
         .new_binding(&[C('<'), C('>')], "speed", Send(|m, _| running_lesson(m).map(|_| None)))
         .help("slower or faster autoplay: 0.5 to 4 times the usual reading pace"),
     Lesson
         .new_binding(&[C('C')], "contents", Open(ContentsWindow::open))
-        .help("all steps: what is done, where the lesson is, what comes; Enter goes to a step"),
+        .help("all steps: finished, current and upcoming; Enter goes to a step"),
     Lesson
         .new_binding(&[C('M')], "recipes", Open(RecipesWindow::open))
-        .help("at the last text: the recipes that it only names"),
+        .help("at the last text: show the extra recipes it mentions"),
     Lesson
         .new_binding(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
@@ -273,13 +273,13 @@ pub const TABLE: &[KeyBinding] = &[
             "lag graph",
             Navigate(crate::panels::graphs::show_lag_or_switch_unit),
         )
-        .help("show the graph of lag; if it is shown, switch between bytes and time"),
+        .help("show the lag graph; if it is shown, switch between bytes and time"),
     Navigation
         .new_binding(&[Key::Enter], "details", Navigate(open_details_or_toggle_zoom))
         .help("the exact steps behind a journal entry; elsewhere zooms"),
     Navigation
         .new_binding(&[C('g')], "group", Navigate(select_next_group))
-        .help("show the next group, where the lab has several"),
+        .help("show the next group, if the lab has several"),
     Navigation
         .new_binding(&[Key::Esc], "back", Navigate(close_zoom_or_reset_focus))
         .help("back out: window, zoom, selection"),
@@ -322,21 +322,21 @@ pub const TABLE: &[KeyBinding] = &[
         "heartbeat",
         Action(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())),
     )
-    .help("switch the lab's small write every 100 ms off, or on"),
+    .help("turn the heartbeat (a small write every 100 ms) off or on"),
     Lab.new_binding(&[C('R')], "reset", Action(|_, _| Ok(Command::RESET)))
-        .help("reset the lab to its initial state (asks)"),
+        .help("reset the lab to its initial state (asks first)"),
     Lab.new_binding(
         &[C('E')],
         "eject",
         Open(|_, _| Ok(Box::new(CommandWindow::with_text(format!("{EJECT} mycluster"))))),
     )
-    .help("write this cluster as plain files for Docker Compose: it runs there without replab"),
+    .help("write this cluster as plain Docker Compose files that run without replab"),
     Lab.new_binding(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
         .help("share the lab with browsers; then shows its address and the list of pairs"),
     Lab.new_binding(&[C('u')], "stuck", Send(report_learner_is_stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
-        .help("all keys and commands, with the reason why a key is unavailable now, and the glossary"),
+        .help("all keys and commands, why any key is unavailable, and the glossary"),
     Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw))))
         .help("redraw the screen"),
     Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))

@@ -94,7 +94,8 @@ impl Window for StrayTypingWindow {
         let width = usize::from(inner.width);
         let typed = prose::fitting_suffix(&self.typed, width);
         let mut lines = vec![prose::clipped_line(typed, theme.code, width)];
-        let text = "This goes nowhere. Close this notice, and press $ for a shell, or i for SQL. Then type it again.";
+        let text =
+            "Your typing was ignored. Close this notice, and press $ for a shell, or i for SQL. Then type it again.";
         lines.extend(prose::wrap(text, Style::new(), width));
         widgets::lines(buf, inner, lines);
     }

@@ -121,12 +121,12 @@ fn local_flush_label(wait: &BlockedCommit, wide: bool) -> &'static str {
 /// none.
 fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Model, wide: bool) -> String {
     if !wait.listed {
-        format!("waits for an answer from {}", server_name(model))
+        format!("waiting for {} to respond", server_name(model))
     } else if awaited_standbys.is_empty() {
         "no longer blocked by a rule".to_owned()
     } else if wide {
         let verb = confirmation_verb(model.writer.plan.level, false);
-        format!("waits for {awaited_standbys} to {verb}")
+        format!("needs {awaited_standbys} to {verb}")
     } else {
         format!("needs {awaited_standbys}")
     }
@@ -226,9 +226,9 @@ fn explain_no_waiting_commits(model: Model) -> String {
         || model.write_target_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits_for_standbys();
     match server.state {
         // Clients that waited there have lost their connections.
-        NodeState::Exited(_) => format!("{name} is down. The commits that waited there got no answer."),
-        NodeState::Frozen => format!("{name} is frozen: no commit returns there."),
-        _ if !server.is_responding() => format!("{name} does not answer: unknown whether commits are blocked."),
+        NodeState::Exited(_) => format!("{name} is down. Commits waiting there got no answer."),
+        NodeState::Frozen => format!("{name} is frozen: all commits there hang."),
+        _ if !server.is_responding() => format!("{name} isn't responding, so commits may or may not be blocked."),
         _ if is_off() => "None: commits don't wait for standbys now.".to_owned(),
         _ => "No commit is blocked.".to_owned(),
     }
@@ -292,7 +292,7 @@ fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
         .join(" and ");
     match remaining.iter().find(|c| !is_healthy(c)) {
         Some(next) => format!(
-            "and then commits still wait: {} comes next and does not answer",
+            "and then commits still wait: {} is next and isn't responding",
             next.name
         ),
         None if matches!(rule, SyncRule::First(1, _)) => format!("then {names} takes over"),
@@ -305,7 +305,7 @@ fn blocked_reason(model: Model) -> Option<String> {
     let server = model.write_target_node()?;
     if !server.is_responding() {
         return Some(format!(
-            "{} does not answer. Clients that waited have had no answer yet.",
+            "{} isn't responding. Its clients are still waiting for an answer.",
             server.name
         ));
     }

@@ -268,7 +268,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let has_prompts =
         script.displayed_text_step().is_some_and(Step::is_recipe) && text::current_narration(script).contains("=# ");
     let legend = if has_prompts {
-        "── HOST$ is a shell of the user postgres, HOST=# is psql "
+        "── HOST$ is a shell as the postgres user, HOST=# is psql "
     } else {
         ""
     };

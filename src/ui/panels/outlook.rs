@@ -86,7 +86,7 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
         // What the primary wrote after its last sample isn't known.
         Takeover::By { node, .. } if !primary.is_responding() => {
             let short = format!("a failover would promote {node}");
-            let long = format!("{short}; no standby that answers has more WAL");
+            let long = format!("{short}; no reachable standby has more WAL");
             ([long, short], theme.warn)
         }
         Takeover::By {
@@ -100,7 +100,7 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
                     let bytes = format!("{} of WAL", metrics::format_bytes(missing_bytes));
                     [bytes.clone(), bytes]
                 }
-                0 => ["no acknowledged write".to_owned(), "no write".to_owned()],
+                0 => ["no acknowledged writes".to_owned(), "no writes".to_owned()],
                 n => {
                     let (word, sign) = if may_lack_more { ("over", ">") } else { ("about", "~") };
                     let count = |noun| metrics::plural(n as usize, noun);
@@ -110,8 +110,8 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
                     ]
                 }
             };
-            let long = format!("{node} would take over; it lacks {long}");
-            let short = format!("{node} takes over, lacks {short}");
+            let long = format!("{node} would take over, losing {long}");
+            let short = format!("{node} takes over, loses {short}");
 
             let is_loss = missing_writes != 0 || may_lack_more;
             ([long, short], if is_loss { theme.warn } else { theme.good })

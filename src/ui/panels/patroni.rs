@@ -63,7 +63,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 fn lease_line(patroni: &Patroni, width: usize, theme: &Theme) -> Line<'static> {
     let label = span!(theme.dim; "lease ");
     let Some(keys) = patroni.current_keys() else {
-        return line![label, span!(theme.warn; "? unknown: etcd doesn't answer")];
+        return line![label, span!(theme.warn; "? unknown: etcd not responding")];
     };
     let Some(lease) = &keys.lease else {
         return line![label, span!(theme.bad; "✖ no node holds the leader key")];

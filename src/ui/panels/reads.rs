@@ -33,7 +33,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let width = usize::from(inner.width);
     let servers: Vec<&str> = model.readers.targets.nodes.iter().map(NodeName::as_str).collect();
     let from = if servers.is_empty() {
-        "(no server answers)".to_owned()
+        "(no server responding)".to_owned()
     } else {
         format!("from {}", servers.join(", "))
     };

@@ -24,7 +24,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         ..inner
     };
     if slots.is_empty() {
-        widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
+        widgets::line(buf, inner, Line::styled("No slot is retaining WAL.", theme.dim));
     }
 
     let columns = SlotColumns::of(inner.width, &slots, model);

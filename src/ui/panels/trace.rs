@@ -40,7 +40,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let focused = view.focus == Panel::Trace;
     let Some((last, earlier)) = model.shared.traces.split_last() else {
         let inner = widgets::draw_panel_frame(buf, area, Panel::Trace.title(), focused, theme);
-        return widgets::draw_placeholder(buf, inner, "No commit is traced yet. `trace` sends one.", theme);
+        return widgets::draw_placeholder(buf, inner, "No commit traced yet. `trace` sends one.", theme);
     };
 
     let selected_number = view.scroll_offset(Panel::Trace).min(last.events.len());

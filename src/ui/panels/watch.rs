@@ -28,7 +28,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let focused = view.focus == Panel::Rows;
     let Some(watch) = &lab.shared.watch else {
         let inner = widgets::draw_panel_frame(buf, area, "Rows", focused, theme);
-        let text = "No query is watched. `watch SQL` shows its rows here.";
+        let text = "No query is being watched. `watch SQL` shows its rows here.";
         return widgets::draw_placeholder(buf, inner, text, theme);
     };
 

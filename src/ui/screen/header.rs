@@ -152,7 +152,7 @@ pub(crate) fn draw_status(buf: &mut Buffer, screen: &ScreenLayout, model: Model,
         let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
 
         // Only "may": running nodes still answer SQL.
-        let text = format!(" ▲ What you see may be old: {engine} has not answered for {time}: {why}");
+        let text = format!(" ▲ What you see may be stale: {engine} has not answered for {time}: {why}");
         buf.set_style(area, theme.badge_bad);
         widgets::lines(buf, area, prose::wrap(&text, theme.badge_bad, width));
         return;
@@ -454,7 +454,7 @@ fn describe_split_brain(model: Model) -> Option<String> {
 
 fn describe_election(model: Model) -> Option<String> {
     if let Some(election) = model.waiting_election() {
-        return Some(format!("the election waits for {}", election.waits_for.join(", ")));
+        return Some(format!("election waiting for {}", election.waits_for.join(", ")));
     }
 
     let primary = model.primary.as_ref()?;
@@ -475,7 +475,7 @@ fn describe_election(model: Model) -> Option<String> {
 fn describe_lease(model: Model) -> Option<String> {
     let patroni = model.patroni.as_ref()?;
     if let Some(lease) = patroni.expiring_lease() {
-        return Some(format!("the lease of {} ends in {} s", lease.holder, lease.left_s));
+        return Some(format!("{}'s lease expires in {} s", lease.holder, lease.left_s));
     }
 
     let is_vacant = patroni.current_keys()?.lease.is_none();

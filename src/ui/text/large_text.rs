@@ -56,7 +56,7 @@ fn is_in_font(text: &str) -> bool {
 fn most_important_sentence(model: Model, view: &View) -> (String, Style) {
     let theme = &view.theme;
     if model.shared.engine_down.is_some() {
-        return ("The engine does not answer".to_owned(), theme.bad);
+        return ("The engine isn't responding".to_owned(), theme.bad);
     }
 
     if let Some(script) = &model.shared.script
@@ -78,11 +78,7 @@ fn most_important_sentence(model: Model, view: &View) -> (String, Style) {
             format!(" for {whom}")
         };
         let count = model.commits_awaiting_standby().len() as u64;
-        let text = format!(
-            "{} {}{whom}",
-            count_with_noun(count, "commit"),
-            singular_or_plural(count, "waits", "wait")
-        );
+        let text = format!("{} waiting{whom}", count_with_noun(count, "commit"));
         return (text, theme.warn);
     }
 

@@ -22,9 +22,11 @@ use crate::windows::why::WhyWindow;
 /// A standby that is behind another one by at most this much is promoted without a question. A dying primary may send
 /// one standby a heartbeat (200 bytes) or a commit more than the others; the journal says so.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
-const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.";
+const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. They \
+    will connect to each other directly. On exit, replab prints how to reach and remove them.";
 const PLACE_IS_SAVED: &str = "Your place is saved: next time, you can resume this lesson with your results.";
-const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task can earn no points, even in a later attempt.";
+const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task won't \
+    earn any points, even in a later attempt.";
 
 /// The positions of the answers to a yes-or-no question.
 const YES: usize = 0;
@@ -125,18 +127,18 @@ impl ConfirmWindow {
             Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
             Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
             Confirmation::Next(next) => {
-                let text = "This lesson isn't over. Its lab is removed.";
+                let text = "This lesson isn't over. Its lab will be removed.";
                 (format!("Lesson {next} now?"), text.to_owned())
             }
             Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
             Confirmation::Resume(bookmark) => ("Resume the lesson?".to_owned(), describe_bookmark(model, bookmark)),
             Confirmation::Quit if model.shared.stage != LabStage::Live => {
-                let text = "The lab is not up. Everything created so far is removed.";
+                let text = "The lab is not up. Everything created so far will be removed.";
                 ("Quit?".to_owned(), text.to_owned())
             }
             Confirmation::Quit if model.patroni.is_some() => (
                 "Quit?".to_owned(),
-                format!("Everything is removed, because {CANNOT_BE_KEPT}."),
+                format!("Everything will be removed, because {CANNOT_BE_KEPT}."),
             ),
             Confirmation::Quit => ("Quit?".to_owned(), QUIT_QUESTION.to_owned()),
         }

@@ -202,7 +202,7 @@ fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: St
             format!("to text {}", script.page_number_of_step(*question_index))
         }
         StepKind::Reveal(_) => detail.to_owned(),
-        StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
+        StepKind::Goal { .. } if is_open => "your task".to_owned(),
         StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),
         StepKind::Pause(ms) => metrics::format_duration_setting(*ms),
         _ if state == StepState::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),

@@ -27,7 +27,7 @@ impl FilesWindow {
     /// Opens the window, and returns the command that asks the selected node for its files.
     pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         if view.past.is_some() {
-            return Err("only a running server can be asked for its files".to_owned());
+            return Err("files can only be read from a running server".to_owned());
         }
 
         let node = view.require_selected_node(model)?.name.clone();
@@ -75,7 +75,7 @@ impl Window for FilesWindow {
             return widgets::draw_placeholder(
                 buf,
                 inner,
-                &format!("{node} was not asked yet, or doesn't answer."),
+                &format!("{node} hasn't been queried yet, or isn't responding."),
                 theme,
             );
         };

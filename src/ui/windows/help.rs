@@ -24,7 +24,7 @@ use crate::windows::input_line::InputLine;
 const START_KEYS: [(&str, &str); 4] = [
     ("↑ ↓", "select a lesson, or the sandbox"),
     ("0 … 9", "select a lesson by its number"),
-    ("Enter", "open it; there, ? lists the keys of the lab"),
+    ("Enter", "open it; there, ? lists the lab's keys"),
     ("q", "quit"),
 ];
 

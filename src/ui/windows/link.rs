@@ -110,7 +110,7 @@ impl LinkWindow {
                 inject(LinkFaultKind::Cut, LinkSelector::Of(me.clone())),
                 "cut all its links, including clients'",
             ),
-            (LinkCommand::Heal(both()).into(), "heal all faults of this link"),
+            (LinkCommand::Heal(both()).into(), "heal all faults on this link"),
         ]
     }
 }
@@ -191,7 +191,7 @@ fn link_traffic_lines(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> 
     let Some(traffic) = model.shared.traffic.iter().find(is_on_link) else {
         let why = match &model.shared.platform.direct_links {
             Some(why) if *a != LinkEnd::Client => format!("The link is direct, so nothing is counted: {why}"),
-            _ => "No relay carries it now, so nothing is counted.".to_owned(),
+            _ => "No relay is carrying it, so nothing is counted.".to_owned(),
         };
         return vec![Line::styled(why, theme.dim)];
     };

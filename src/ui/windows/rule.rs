@@ -49,8 +49,8 @@ impl RuleKind {
     fn word_and_meaning(self) -> (&'static str, &'static str) {
         match self {
             Self::Off => ("off", "asynchronous: wait for no standby"),
-            Self::First => ("FIRST", "the first of the list that are connected"),
-            Self::Any => ("ANY", "any of the list"),
+            Self::First => ("FIRST", "the first connected ones in the list"),
+            Self::Any => ("ANY", "any in the list"),
         }
     }
 }

@@ -17,7 +17,7 @@ const CONFLICTS: [(ConflictKind, &str); 6] = [
     (ConflictKind::UpdateDelete, "one updates a row, one deletes it"),
     (ConflictKind::DeleteDelete, "both delete one row"),
     (ConflictKind::Unique, "one value twice in a unique column"),
-    (ConflictKind::ThreeUpdates, "the first writes before and after"),
+    (ConflictKind::ThreeUpdates, "one writes both first and last"),
 ];
 
 const POLICIES: [(ConflictPolicy, &str); 4] = [
@@ -44,7 +44,7 @@ pub struct SharedRowsWindow {
 impl SharedRowsWindow {
     pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         let why =
-            "this group subscribes to no other group; `replab up --masters 2` opens a lab with two that share rows";
+            "this group doesn't subscribe to another; `replab up --masters 2` opens a lab with two that share rows";
         model.incoming_subscriptions().next().ok_or(why)?;
         Ok(Box::new(Self::default()))
     }

@@ -34,10 +34,9 @@ impl StepsWindow {
         let (n, entry) = model.visible_journal_entry(self.entry)?;
         let (text, how) = match model.shared.journal.steps_of_entry(n) {
             [] => (entry.text.clone(), ""),
-            steps if model.shared.can_show_steps_as_shell() => (
-                format_as_shell_script(steps, &model.shared.lab),
-                ", as commands for a shell",
-            ),
+            steps if model.shared.can_show_steps_as_shell() => {
+                (format_as_shell_script(steps, &model.shared.lab), ", as shell commands")
+            }
             steps => (join_steps(steps, "\n"), ""),
         };
         Some(view.copy_to_clipboard(text, how))
@@ -77,7 +76,7 @@ impl Window for StepsWindow {
         if steps.is_empty() {
             let is_running = model.shared.ops.values().any(|op| op.entry == Some(n));
             let none = "This action needed no SQL, file change or Docker call.";
-            let later = "The steps are shown here when the command has ended.";
+            let later = "The steps will appear here when the command finishes.";
             lines.push(Line::styled(if is_running { later } else { none }, theme.dim));
         } else {
             for step in steps {
@@ -120,7 +119,8 @@ fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
     } else if model.shared.can_show_steps_as_shell() {
-        "These are the exact steps. The lab uses the Docker API. y copies SQL and Docker calls as commands for a shell, and the rest as comments."
+        "These are the exact steps. The lab uses the Docker API. y copies SQL and Docker calls as shell commands, \
+         and the rest as comments."
     } else {
         "These are the exact steps."
     }

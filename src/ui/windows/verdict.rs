@@ -29,7 +29,7 @@ impl VerdictWindow {
         model
             .verification
             .as_ref()
-            .ok_or("no node was read yet: v reads them")?;
+            .ok_or("no node has been read yet: v reads them")?;
         Ok(Box::new(Self))
     }
 }
@@ -43,7 +43,7 @@ impl Window for VerdictWindow {
         let theme = &view.theme;
         let Some(verification) = &model.verification else {
             let inner = draw_window_frame(buf, (60, 5), "Verdict", "Esc closes", theme);
-            return widgets::draw_placeholder(buf, inner, "No node was read yet. v reads them.", theme);
+            return widgets::draw_placeholder(buf, inner, "No node has been read yet. v reads them.", theme);
         };
 
         let style = match verification.verdict {

@@ -79,7 +79,7 @@ impl Window for WriterWindow {
                 plan.clients.to_string(),
                 "write at the same time, each waiting for its answer",
             ),
-            ("rate", rate, "over all clients together"),
+            ("rate", rate, "total across all clients"),
             ("synchronous_commit", plan.level.to_string(), "what a commit waits for"),
             (
                 "state",

@@ -84,6 +84,7 @@ fn suspend_and_resume() {
             "isn't responding:",
             "has not answered",
             "not connected",
+            "isn't responding",
             "does not answer",
             "Replication from s",
         ];

@@ -274,7 +274,7 @@ impl<S: Screen> Learner<S> {
             if is_there(screen) {
                 return Some(false);
             }
-            screen.contains("this is done already").then_some(true)
+            screen.contains("this is already done").then_some(true)
         });
 
         if needs_space {
@@ -420,9 +420,9 @@ impl<S: Screen> Learner<S> {
             }),
             Act::Reload => self.terminal.reload(),
             Act::Retry => {
-                self.terminal.until_text("you try again");
+                self.terminal.until_text("you can try again");
                 self.terminal.keys(" ");
-                self.terminal.until_no("you try again");
+                self.terminal.until_no("you can try again");
                 self.terminal.until("the same turn", |screen| {
                     (text_number(screen) == Some(self.text) && screen.contains("Your turn")).then_some(())
                 });

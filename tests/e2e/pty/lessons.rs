@@ -279,7 +279,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.keys("A");
     terminal.until_no("auto ×1.5");
     terminal.keys(" ");
-    terminal.until_text("the lesson asks");
+    terminal.until_text("a question is open");
     terminal.keys("H");
     terminal.until_text("not the first");
     terminal.keys("\x7f");

@@ -150,7 +150,7 @@ fn viewers_and_recordings_never_get_the_pane() {
         (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(())
     });
     terminal.keys("$");
-    terminal.until_text("this is the past");
+    terminal.until_text("viewing the past");
     terminal.keys("t");
     terminal.until_text("PRIVATE-42");
     leave(&env, &mut terminal);

@@ -122,7 +122,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
 
     for (file, message) in [
         ("absent.sql", "can't read absent.sql"),
-        ("picture.sql", "neither SQL nor an archive"),
+        ("picture.sql", "neither SQL nor a pg_dump archive"),
         ("cut.sql", "not valid UTF-16"),
         ("cut.sql.gz", "can't read cut.sql.gz: the file ends early"),
         ("short.sql", "short.sql:10: the file ends early"),

@@ -46,7 +46,7 @@ fn keys_give_commands() {
         ("p", 'h', "heartbeat off"),
         ("p", 'p', "not now: p is already a primary"),
         ("p", 'B', "not now: nothing is broken"),
-        ("p", 'c', "not now: no commit waits for a standby"),
+        ("p", 'c', "not now: no commit is waiting for a standby"),
         ("p", ' ', "not now: no lesson is running"),
     ] {
         assert_eq!(first(node, key), text, "{key}");

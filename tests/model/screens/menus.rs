@@ -164,7 +164,7 @@ fn windows() {
         }),
     );
     let mut sidecar = model.clone();
-    sidecar.shared.platform.sidecar_reason = Some("containers do not reach this host".to_owned());
+    sidecar.shared.platform.sidecar_reason = Some("containers can't reach this host".to_owned());
     both("link_beside", &sidecar, &with(LinkWindow::new(name("s1"))));
     both("steps", &model, &with(StepsWindow { entry: 0, scroll: 0 }));
     let files = FilesWindow {

@@ -218,18 +218,18 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
 #[test]
 fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     let lab = written("", [5_000, 25_000]);
-    let line = "If p died now: s2 would take over; it lacks about 150 acknowledged writes";
+    let line = "If p died now: s2 would take over, losing about 150 acknowledged writes";
     assert_shows(&lab.model, &view(), &[line]);
     both("outlook", &lab.model, &view());
-    assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, lacks ~150 writes"));
-    let none = "If p died now: s1 would take over; it lacks no acknowledged write";
+    assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, loses ~150 writes"));
+    let none = "If p died now: s1 would take over, losing no acknowledged writes";
     assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
 
     // Writes that the lab hasn't counted are never called none.
     assert_shows(
         &orphaned(),
         &view(),
-        &["If s1 died now: s2 would take over; it lacks 3.9 kB of WAL"],
+        &["If s1 died now: s2 would take over, losing 3.9 kB of WAL"],
     );
 
     // What a synchronous standby lacks isn't acknowledged yet.

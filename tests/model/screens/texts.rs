@@ -288,7 +288,7 @@ fn write_metrics_name_their_time_and_server() {
     );
 
     assert!(
-        drawn.contains("p is down. The commits that waited there got no answer."),
+        drawn.contains("p is down. Commits waiting there got no answer."),
         "{drawn}"
     );
 }

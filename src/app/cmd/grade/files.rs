@@ -167,7 +167,7 @@ impl FoundFile {
             skip(
                 path,
                 true,
-                "a recording that was decompressed: ask for the file as replab wrote it",
+                "a decompressed recording: ask for the file as replab wrote it",
             )
         } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
             skip(path, true, "an archive: unpack it, and grade again")
@@ -175,7 +175,7 @@ impl FoundFile {
             let what = if start.is_empty() {
                 "it is empty"
             } else {
-                "it doesn't begin like a hand-in"
+                "it doesn't look like a hand-in"
             };
             skip(path, true, format!("damaged: {what}; ask for the file again"))
         } else {

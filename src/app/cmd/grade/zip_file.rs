@@ -39,7 +39,7 @@ impl ZipFile {
             }
             Err(_) if is_list_too_long => {
                 return Err(
-                    "a zip file that is cut off, or has too many entries: download it again, or unpack it".to_owned(),
+                    "a zip file that is truncated or has too many entries: download it again, or unpack it".to_owned(),
                 );
             }
             Err(why) => return Err(format!("a damaged zip file ({why}): download it again")),

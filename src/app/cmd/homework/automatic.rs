@@ -38,7 +38,7 @@ impl AutomaticHandIns {
         let student = match parse_student_name(&env::var(STUDENT_VARIABLE).unwrap_or_default()) {
             Ok(student) => student,
             Err(why) => bail!(UsageError(format!(
-                "{FOLDER_VARIABLE} is set, so {STUDENT_VARIABLE} must have the student's name: {why}"
+                "{FOLDER_VARIABLE} is set, so {STUDENT_VARIABLE} must contain the student's name: {why}"
             ))),
         };
         Ok(Some(Self {

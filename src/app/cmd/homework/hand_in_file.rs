@@ -84,7 +84,7 @@ impl HandInFile {
 
 fn describe_existing_file(path: &Path) -> String {
     let what = match student_of(path) {
-        Some(student) => format!("is the hand-in of {student}"),
+        Some(student) => format!("is {student}'s hand-in"),
         None => "exists".to_owned(),
     };
     let in_use = if recorder::is_in_use(path) {

@@ -264,7 +264,8 @@ pub fn missing_time_zones_warning(programs: &Programs) -> Option<&'static str> {
         .ancestors()
         .any(|dir| dir.ends_with("usr/lib/postgresql"));
     (is_debian && !Path::new("/usr/share/zoneinfo/UTC").exists()).then_some(
-        "/usr/share/zoneinfo has no time zone data, so the servers refuse clients that set TimeZone; install the package tzdata",
+        "/usr/share/zoneinfo has no time zone data, so the servers refuse clients that set TimeZone; install the \
+         tzdata package",
     )
 }
 

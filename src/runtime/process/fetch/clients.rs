@@ -96,7 +96,9 @@ impl PackageClient {
 
         let majors = apt::offered_majors();
         if majors.is_empty() {
-            return Ok(Some("apt-get has no package lists that tell its version".to_owned()));
+            return Ok(Some(
+                "apt-get has no package lists to look up its version in".to_owned(),
+            ));
         }
 
         apt::require_one_of(majors, wanted).map(|()| None)

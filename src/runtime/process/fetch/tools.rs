@@ -206,9 +206,9 @@ impl Tool {
         let hint = match self {
             Self::Patroni => "install python3-venv or micromamba, or: pipx install 'patroni[etcd3,psycopg3]'",
             Self::Etcd if cfg!(target_os = "macos") => "brew install etcd",
-            Self::Etcd if CONDA_FORGE_HAS_ETCD => "install micromamba, or the package etcd",
-            Self::Etcd => "install the package etcd",
-            Self::HaProxy => "install the package haproxy",
+            Self::Etcd if CONDA_FORGE_HAS_ETCD => "install micromamba, or the etcd package",
+            Self::Etcd => "install the etcd package",
+            Self::HaProxy => "install the haproxy package",
         };
         runtime_error(format!("find {} {major}.{minor} or newer", self.name()), why).with_hint(hint)
     }

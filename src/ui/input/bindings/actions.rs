@@ -86,7 +86,7 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     let name = node.name.clone();
     if node.is_at_recovery_target() {
         return Err(format!(
-            "{name} is at its recovery target: resumed, it would become a primary. p promotes it"
+            "{name} is at its recovery target: resuming would make it a primary. p promotes it"
         ));
     }
 
@@ -133,7 +133,7 @@ pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
 
 pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
     if model.commits_awaiting_standby().is_empty() {
-        return Err("no commit waits for a standby".to_owned());
+        return Err("no commit is waiting for a standby".to_owned());
     }
     Ok(RuleCommand::Cancel.into())
 }
@@ -159,7 +159,7 @@ pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
 
 pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if view.pair.is_none() {
-        return Err("this lab has joined no class (--join)".to_owned());
+        return Err("this lab hasn't joined a class (--join)".to_owned());
     }
     Ok(Some(Intent::Stuck))
 }
@@ -193,7 +193,7 @@ pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
     } else if script.is_over() {
         "the lesson is over; X leaves it, and the lab stays"
     } else if matches!(script.progress, StepProgress::Asking(_)) {
-        "the lesson asks: answer with a digit, or H for a hint"
+        "a question is open: answer with a digit, or H for a hint"
     } else if script.has_open_task() {
         "the lesson continues when the goal is reached; H gives a hint"
     } else if matches!(script.progress, StepProgress::Reading(_)) {
@@ -245,7 +245,7 @@ pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>
             Ok(None)
         }
         Some(0) | None => Err("the lesson has no hint for this step".to_owned()),
-        Some(_) => Err("that was the last hint of this step".to_owned()),
+        Some(_) => Err("that was the last hint for this step".to_owned()),
     }
 }
 
@@ -272,7 +272,7 @@ pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option
     let text = if running_lesson(model)?.is_over() {
         "X shows the lesson again"
     } else {
-        "X returns to the lesson: it waits where it is, and the lab is yours"
+        "X returns to the lesson: until then it is paused, and the lab is yours"
     };
     view.show_toast(Tone::Plain, text);
     Ok(Some(Intent::Play(Playback::Leave)))
@@ -281,7 +281,7 @@ pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option
 pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if !script.is_over() && view.class.is_none() && view.pair.is_none() {
-        return Err("the lesson is not over yet; C shows what comes".to_owned());
+        return Err("the lesson is not over yet; C shows what is left".to_owned());
     }
 
     let next = view.next_lesson_name(script)?;

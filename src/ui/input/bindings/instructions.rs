@@ -32,7 +32,7 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
     if let Some(group) = group.filter(|group| model.group_name.as_ref() != Some(*group)) {
         let key = window_binding_for(plain)?.keys[0];
         return Some(format!(
-            "select a server of the group {group} with the arrow keys, press `{key}` and choose it there"
+            "select a server in group {group} with the arrow keys, press `{key}` and choose it there"
         ));
     }
 

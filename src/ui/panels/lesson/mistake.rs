@@ -19,7 +19,7 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
             return None;
         }
         let command = script.suspending_command(now)?;
-        let text = format!("The lesson's text no longer holds after {command}.");
+        let text = format!("The lesson's text no longer applies after {command}.");
         return Some(prose::wrap(&text, theme.warn, width));
     };
 
@@ -41,7 +41,7 @@ pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<L
         MistakeKind::Stopped(node) => format!(". Or start {node} again"),
         MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => String::new(),
     };
-    let text = format!(" rebuilds the lab, and you try again{alternative}");
+    let text = format!(" rebuilds the lab so you can try again{alternative}");
     let badge = widgets::badge("Space", view.theme.badge_good);
     badged_lines(badge, &text, width, &view.theme)
 }

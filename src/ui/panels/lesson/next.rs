@@ -41,7 +41,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         }
 
         if script.is_learners_turn() && script.goal.is_already_reached {
-            return vec![prompt_line("Space", " continues: this is done already", "", theme)];
+            return vec![prompt_line("Space", " continues: this is already done", "", theme)];
         }
 
         if let Some(why) = &script.goal.dead_end {
@@ -67,7 +67,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         } else {
             ""
         };
-        let text = format!("the key `{}`{on}: {}", row.keys[0], row.help);
+        let text = format!("the `{}` key{on}: {}", row.keys[0], row.help);
         lines = badged_lines(Span::styled("Try ", theme.strong), &text, width, theme);
     }
     lines.push(progress_line(script, model, width, view));
@@ -131,7 +131,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             format!("{}  {}", commands.join("; "), age(since))
         }
         (Some(StepKind::Do(_) | StepKind::Together(_)), StepProgress::Watching { since, .. }) => {
-            format!("until the command has had its effect  {}", age(since))
+            format!("until the command takes effect  {}", age(since))
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
@@ -146,7 +146,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             format!("until {}  {}", condition.describe_as_goal(model), age(since))
         }
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
-            format!("pauses  {} of {}", age(since), metrics::format_duration_setting(*ms))
+            format!("pausing  {} of {}", age(since), metrics::format_duration_setting(*ms))
         }
         _ if script.is_testing_repair() => "the test may freeze or restart servers for a moment".to_owned(),
         (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {

@@ -3,7 +3,7 @@
 use ratatui::style::Style;
 use replab_model::cluster::nodes::sample::{Role, Sample};
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::vocabulary::text::{count_with_noun, singular_or_plural};
+use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Model, Node, NodeName};
 
 use crate::panels::topology::tree::NodeTree;
@@ -126,8 +126,8 @@ impl NodeCard {
 /// Phrases of a note, each with a shorter form.
 const SHORTER: [(&str, &str); 8] = [
     (writes::RATE_UNIT, "/s"),
-    (" commits wait", " waiting"),
-    (" commit waits", " waiting"),
+    (" commits waiting", " waiting"),
+    (" commit waiting", " waiting"),
     ("seen ", ""),
     ("another cluster", "foreign"),
     ("upstream unknown", "upstream ?"),
@@ -227,9 +227,7 @@ fn describe_write_load(model: Model, waiting_commits: usize) -> String {
             String::new()
         }
         // "0 writes/s" alone would not say why.
-        1.. if writes::commits_per_second(model) < 1.0 => {
-            metrics::plural(waiting_commits, "commit") + singular_or_plural(waiting_commits as u64, " waits", " wait")
-        }
+        1.. if writes::commits_per_second(model) < 1.0 => metrics::plural(waiting_commits, "commit") + " waiting",
         _ => writes::describe_rate(model),
     }
 }

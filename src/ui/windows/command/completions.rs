@@ -146,8 +146,8 @@ fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
     let mut rules = vec![("off".to_owned(), "asynchronous: wait for no standby")];
 
     for (kind, help) in [
-        ("first", "the first connected ones of the list"),
-        ("any", "any of the list"),
+        ("first", "the first connected ones in the list"),
+        ("any", "any in the list"),
     ] {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }

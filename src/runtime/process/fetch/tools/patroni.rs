@@ -9,7 +9,7 @@ use crate::Dirs;
 /// The error says why this Patroni can't run a lab, as in "lacks its driver".
 pub(super) fn validate(patroni: &InstalledTool, dirs: &Dirs) -> Result<(), String> {
     if has_etcd_driver(&patroni.program) == Some(false) {
-        return Err("lacks its driver for etcd (the package python3-etcd, or pip's patroni[etcd3])".to_owned());
+        return Err("is missing its etcd driver (the python3-etcd package, or pip's patroni[etcd3])".to_owned());
     }
     if logs_in_to_list_members(&patroni.numbers()) {
         return Ok(());
@@ -18,7 +18,7 @@ pub(super) fn validate(patroni: &InstalledTool, dirs: &Dirs) -> Result<(), Strin
     match Tool::Etcd.find(dirs) {
         Some(etcd) if !requires_login_to_list_members(&etcd.numbers()) => Ok(()),
         _ => Err(format!(
-            "has version {}, and a current etcd needs 4.1.1",
+            "has version {}, but a current etcd needs 4.1.1",
             patroni.version
         )),
     }
