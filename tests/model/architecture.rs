@@ -25,11 +25,20 @@ fn sources() -> Vec<PathBuf> {
 
 /// The Rust files below a directory.
 pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let found = entries.flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] });
+    files_with_extension(folder, "rs")
+}
+
+fn files_with_extension(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_with_extension(&path, extension));
+        } else if path.extension().is_some_and(|end| end == extension) {
+            found.push(path);
+        }
+    }
     found
-        .filter(|path| path.extension().is_some_and(|e| e == "rs"))
-        .collect()
 }
 
 /// Whether a file is src/runtime/docker.rs or below src/runtime/docker, for "runtime/docker".
@@ -253,7 +262,11 @@ fn docs_list_every_command_quantity_field_and_key() {
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
     let commands =
         replab_model::cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
-    assert_table("docs/reference/lab-commands.md", "| `sync off", &commands.collect::<String>());
+    assert_table(
+        "docs/reference/lab-commands.md",
+        "| `sync off",
+        &commands.collect::<String>(),
+    );
     let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
         row(
             &q.of
@@ -308,7 +321,11 @@ fn docs_list_every_symptom() {
         });
         format!("| {question} | {problems} | {warnings} |\n")
     });
-    assert_table("docs/learning/why.md", "| Are commits finishing?", &questions.concat());
+    assert_table(
+        "docs/reference/findings.md",
+        "| Are commits finishing?",
+        &questions.concat(),
+    );
 
     for (level, heading) in [(Level::Problem, "| problem |"), (Level::Warning, "| warning |")] {
         let mut table = format!("{heading} when | counts after |\n|---|---|---|\n");
@@ -319,7 +336,7 @@ fn docs_list_every_symptom() {
             };
             table += &format!("| `{symptom}` | {} | {grace}|\n", symptom.spec().when);
         }
-        assert_table("docs/learning/why.md", heading, &table);
+        assert_table("docs/reference/findings.md", heading, &table);
     }
 }
 
@@ -327,17 +344,13 @@ fn docs_list_every_symptom() {
 #[test]
 fn docs_name_files_that_exist() {
     let root = Path::new(ROOT);
-    let folders = ["docs", "docs/development/decisions"].map(|folder| fs::read_dir(root.join(folder)).unwrap());
-    let pages = folders
-        .into_iter()
-        .flatten()
-        .map(|entry| entry.unwrap().path())
-        .chain([root.join("README.md")]);
+    let generated = ["docs/learning/course", "docs/learning/cheat-sheet.md"].map(|path| root.join(path));
+    let mut pages = files_with_extension(&root.join("docs"), "md");
+    pages.retain(|page| !generated.iter().any(|path| page.starts_with(path)));
+    pages.push(root.join("README.md"));
+    assert!(pages.len() > 30, "the pages were not found");
 
-    let texts: Vec<String> = pages
-        .filter(|page| page.is_file())
-        .map(|page| fs::read_to_string(page).unwrap())
-        .collect();
+    let texts: Vec<String> = pages.iter().map(|page| fs::read_to_string(page).unwrap()).collect();
     let files = sources().into_iter().chain(rust_files(&root.join("tests")));
     let there: Vec<String> = files.map(|path| format!("/{}", path.display())).collect();
 
