@@ -7,15 +7,17 @@ use super::faults::{BETWEEN_MASTERS, FAULTS, Injection, MODES, MatrixFault, Mode
 const HEAD: &str = "\
 # Faults and what they do
 
-The [extended suite](../development/testing.md) runs each fault on real servers, and checks these tables. The clients' commits:
+These tables show what each fault does to the clients' commits, and how to recover from it. The
+[extended test suite](../development/testing.md) checks every cell on real servers.
 
-- *continue*.
-- *pause* until `wal_sender_timeout` (60 s by default) drops the standby.
-- *block* until you recover the cluster.
-- *fail*: connections end, and new ones are refused.
-- *reconnect*: connections end, and new ones soon work.
+- *continue* means that commits keep working.
+- *pause* means that they wait until `wal_sender_timeout` (60 s by default) disconnects the standby.
+- *block* means that they wait until you repair the cluster.
+- *fail* means that connections are closed, and new ones are refused.
+- *reconnect* means that connections are closed, but new ones soon work.
 
-**Loss** marks a certain loss of acknowledged writes. With async and local, any failover can lose the latest writes.
+**Loss** means that acknowledged writes are certain to be lost. In the async and local modes, any failover can lose the
+most recent writes.
 ";
 
 #[lab_test]
