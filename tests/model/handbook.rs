@@ -1,13 +1,16 @@
-//! `docs/learning/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook`
-//! regenerates them.
+//! `docs/learning/course`, its entries in `docs/SUMMARY.md` and the cheat sheet are generated from the lessons.
+//! `REPLAB_BLESS=1 cargo test --test model handbook` regenerates them.
 
 use std::fs;
 use std::path::Path;
 
-use pages::{cheat_sheet, contents, page};
+use pages::{cheat_sheet, contents, page, summary_with_lessons};
 use replab_scenario::course::BUILT_IN;
 
 mod pages;
+
+/// The book's table of contents, relative to the lesson pages.
+const SUMMARY: &str = "../../SUMMARY.md";
 
 #[test]
 fn handbook_is_up_to_date() {
@@ -21,6 +24,9 @@ fn handbook_is_up_to_date() {
             .map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))),
     );
     pages.push(("../cheat-sheet.md".to_owned(), cheat_sheet(&lessons)));
+    let summary = fs::read_to_string(dir.join(SUMMARY)).unwrap();
+    pages.push((SUMMARY.to_owned(), summary_with_lessons(&summary, &lessons)));
+
     let mut there: Vec<String> = Vec::new();
     for entry in fs::read_dir(&dir).unwrap() {
         there.push(entry.unwrap().file_name().into_string().unwrap());
@@ -39,7 +45,7 @@ fn handbook_is_up_to_date() {
         let is = fs::read_to_string(&path).unwrap_or_default();
         assert!(
             is == text,
-            "docs/learning/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook"
+            "docs/learning/course/{name} is out of date: REPLAB_BLESS=1 cargo test --test model handbook"
         );
     }
 }

@@ -7,19 +7,73 @@ use replab_scenario::Scenario;
 use replab_scenario::course::{BUILT_IN, CourseLesson};
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
+const COURSE_INTRO: &str = "\
+# The course
+
+To play a lesson on real servers, give its number, as in `replab play 01`. These pages contain the text of every lesson,
+so that you can look something up or [prepare a class](../../teaching/class.md).
+
+<!-- site: You can also [play recordings of the lessons in your browser](../../play/index.html). -->
+
+An exercise's page reveals the cause and a solution, so play the exercise before you read it.
+
+## Core path
+
+If replication is new to you, start with these lessons. They are marked ◆ below.
+
+";
+
+const CHEAT_SHEET_INTRO: &str = "\
+# Cheat sheet
+
+These recipes show how to do what [the course](course/README.md) teaches on your own servers, with PostgreSQL 15 or later.
+They are tested on plain servers, although the test skips installing packages and uses a stand-in for systemd.
+
+In the examples, p is the primary, and s1 and s2 are its standbys. For logical replication, a is the publisher and b is
+the subscriber. Replace the passwords `secret`, `admin` and `api` with your own. The prompt tells you where to type each
+command, and an indented line continues the command above it:
+
+- `p$` is the `postgres` user's shell on p, with PostgreSQL's programs on the `PATH`.
+- `root@p$` is a root shell on p.
+- `p=#` is `psql` on p, connected as a superuser.
+
+If a service manager runs PostgreSQL, use it instead of `pg_ctl` to start and stop the server. Debian and Ubuntu keep
+`pg_hba.conf` outside `PGDATA`, and `SHOW hba_file` tells you where.
+
+In a Patroni cluster, only Patroni may start and stop PostgreSQL, so don't use `pg_ctl` or your distribution's
+`postgresql` service. To build such a cluster, follow the recipes in order from
+[Install Patroni and etcd](#install-patroni-and-etcd) to [Start Patroni](#start-patroni).
+
+";
+
+/// Replaces the entries that are nested under the course in the book's table of contents.
+pub fn summary_with_lessons(summary: &str, lessons: &[Scenario]) -> String {
+    const COURSE_LINK: &str = "(learning/course/README.md)\n";
+    let (before, after) = summary.split_once(COURSE_LINK).expect("SUMMARY.md lists the course");
+
+    let mut text = format!("{before}{COURSE_LINK}");
+    for lesson in lessons {
+        let Script { name, title, .. } = &lesson.script;
+        let _ = writeln!(text, "  - [{} {title}](learning/course/{name}.md)", &name[..2]);
+    }
+    text.extend(after.split_inclusive('\n').skip_while(|line| line.starts_with("  - ")));
+    text
+}
+
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
-    let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
-                    servers. [Teaching a class](../../teaching/class.md) says what to play when. [The pages for browsers](../../teaching/pages.md) also have the animations.\n\nThe page of an exercise reveals its cause and a solution, \
-                    so play the exercise before you read it.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
-        .to_owned();
+    let mut text = COURSE_INTRO.to_owned();
     for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {
         let Script { name, title, .. } = &lesson.script;
         let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
     }
 
     for part in lessons.chunk_by(|a, b| position(a).part == position(b).part) {
-        let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", position(&part[0]).part);
+        let _ = writeln!(
+            text,
+            "\n## {}\n\n| | lesson | minutes |\n|---|---|---|",
+            position(&part[0]).part
+        );
         for lesson in part {
             let Script {
                 name, title, summary, ..
@@ -42,12 +96,7 @@ fn position(lesson: &Scenario) -> &'static CourseLesson {
 
 /// All recipes, each with the lessons that show or name it.
 pub fn cheat_sheet(lessons: &[Scenario]) -> String {
-    let mut text = "# Cheat sheet\n\nThe commands of [the course](course/README.md), for PostgreSQL 15 and later without replab. A test runs the recipes on plain servers, except that it installs no packages and has a stand-in for systemd.\n\n\
-                    `p$` is a shell of the user `postgres` on the host p, with PostgreSQL's programs on the `PATH`. `root@p$` is root's shell there, and `p=#` is `psql` as a superuser. \
-                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own passwords for `secret`, `admin` and `api`. \
-                    Without Patroni, if a service manager runs PostgreSQL, start and stop the server with it instead of `pg_ctl`. Debian and Ubuntu keep `pg_hba.conf` outside `PGDATA`: see `SHOW hba_file`.\n\n\
-                    Under Patroni, only Patroni may start and stop PostgreSQL, so use neither `pg_ctl` nor the distribution's `postgresql` service. To build such a cluster, follow the recipes in order from [Install Patroni and etcd](#install-patroni-and-etcd) to [Start Patroni](#start-patroni).\n\n"
-        .to_owned();
+    let mut text = CHEAT_SHEET_INTRO.to_owned();
     for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
         let _ = writeln!(text, "- [{title}](#{})", anchor(title));
     }
@@ -84,10 +133,12 @@ pub fn page(lesson: &Scenario) -> String {
     let minutes = lesson.minutes.map_or(String::new(), |n| format!(", {n} minutes"));
     let number = &script.name[..2];
     let mut text = format!(
-        "# {number} {}\n\n{}\n\n{}{minutes}. On the screen: `replab play {number}`\n",
+        "# {number} {}\n\n{}\n\n{}{minutes}. To play this lesson, run `replab play {number}`.\n\n\
+         <!-- site: You can also [play a recording of it in your browser](../../play/{}.html). -->\n",
         script.title,
         script.summary,
-        position(lesson).part
+        position(lesson).part,
+        script.name
     );
     let mut solution_steps = 0;
 
