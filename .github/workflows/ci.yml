@@ -4,7 +4,7 @@ permissions:
   contents: read
 jobs:
   linux:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7.0.1
@@ -19,11 +19,11 @@ jobs:
             target/tmp/nobody/failures
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
   macos:
-    runs-on: macos-latest
+    runs-on: macos-15
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7.0.1
-      - run: rustup toolchain install stable --profile minimal
+      - uses: ./.github/actions/rust
       - run: brew install postgresql@18
       - run: cargo build --locked
       - run: bash .ci/as-processes target/debug/replab

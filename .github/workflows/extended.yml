@@ -12,7 +12,7 @@ jobs:
       fail-fast: false
       matrix:
         shard: [1, 2, 3, 4, 5, 6, 7, 8]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7.0.1
@@ -24,7 +24,7 @@ jobs:
           name: failures-${{ matrix.shard }}
           path: target/tmp/failures
   reactions:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7.0.1
@@ -33,7 +33,7 @@ jobs:
       - run: bash .ci/as-root cargo run --locked --release -- image build
       - run: bash .ci/as-root cargo bench --locked -p replab-benches -- reactions
   macos-lints:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7.0.1
@@ -42,7 +42,7 @@ jobs:
           init-shell: none
       - run: bash .ci/macos-lints
   chart:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v7.0.1

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7.0.1
-      - run: rustup toolchain install stable --profile minimal
+      - uses: ./.github/actions/rust
       - run: bash .ci/archive out
       - run: REPLAB_RELEASE=out sh assets/install.sh && ~/.local/bin/replab play 07 --headless --runtime process
       - uses: actions/upload-artifact@v7.0.0
@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7.0.1
-      - run: rustup toolchain install stable --profile minimal
+      - uses: ./.github/actions/rust
       - uses: actions/download-artifact@v7.0.0
         with:
           pattern: ubuntu-*

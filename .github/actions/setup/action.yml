@@ -3,8 +3,7 @@ description: Installs what the tests need on Ubuntu.
 runs:
   using: composite
   steps:
-    - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
-      shell: bash
+    - uses: ./.github/actions/rust
     # The tests build their own images from Debian's packages, whose signatures Ubuntu doesn't trust by default.
     - run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
       shell: bash
