@@ -6,6 +6,10 @@ ARG DEBIAN_IMAGE=debian:forky-slim
 
 FROM ${RUST_IMAGE} AS build
 COPY . /src
+# Git for Windows and zip files turn the crates' symbolic links into text files.
+RUN for link in /src/src/*/assets /src/src/*/docs /src/src/*/scenarios; do \
+      rm -r "$link" && ln -s "../../${link##*/}" "$link" || exit 1; \
+    done
 RUN cargo install --locked --path /src --root /out && rm -rf /src/target
 
 # What both images have besides replab.

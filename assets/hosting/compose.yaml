@@ -1,4 +1,4 @@
-# A class on one server: `docker compose up`. docs/teaching/hosting.md explains the settings, which belong in a file `.env` here.
+# A class on one server: `docker compose up`. docs/reference/hosting.md explains the settings, which belong in a file `.env` here.
 services:
   hub:
     image: ${IMAGE:-replab-class}

@@ -27,7 +27,18 @@ if docker image inspect "$image" >/dev/null 2>&1; then
 fi
 
 context=$(mktemp -d)
-trap 'rm -rf "$context"' EXIT
+checkout=$(mktemp -d)
+trap 'rm -rf "$context" "$checkout"' EXIT
+
+# The image is built from a copy as a zip file gives it on Windows: links are text files, and nothing is executable.
+tar -c --exclude 'assets/hosting/class*' .dockerignore Cargo.* README.md assets benches docs scenarios src tests | tar -x -C "$checkout"
+find src -type l >"$context/links"
+while read -r link; do
+    rm "$checkout/$link"
+    readlink -n "$link" >"$checkout/$link"
+done <"$context/links"
+find "$checkout" -type f -exec chmod 644 {} +
+
 build() { docker build --force-rm --network host "$@" >&2; }
 
 apt-config dump | grep -E '^Acquire::(https?::Proxy|Check-Valid-Until)' >"$context/apt.conf" || :
@@ -43,8 +54,8 @@ else
     build -f tests/hosting/stand-ins.Dockerfile --target rust -t "$rust" "$context"
 fi
 
-build -f assets/hosting/Dockerfile --target "$stage" -t "$image" \
-    --build-arg DEBIAN_IMAGE=replab-stand-in/debian --build-arg RUST_IMAGE="$rust" .
+build -f "$checkout/assets/hosting/Dockerfile" --target "$stage" -t "$image" \
+    --build-arg DEBIAN_IMAGE=replab-stand-in/debian --build-arg RUST_IMAGE="$rust" "$checkout"
 
 # Earlier builds would fill the disk. One that a container still uses stays.
 for earlier in $(docker images --format '{{.Repository}}:{{.Tag}}' "$repository"); do

@@ -1,4 +1,4 @@
-"""The hub of a class on one server. compose.yaml starts it, and docs/teaching/hosting.md explains its settings."""
+"""The hub of a class on one server. compose.yaml starts it, and docs/reference/hosting.md explains its settings."""
 
 import os
 import runpy
@@ -100,6 +100,9 @@ def configure_seats(c: Config, idle_seconds: int) -> None:
         class_on_host + "/course": {"bind": "/course", "mode": "ro,z"},
     }
 
+    # With no-new-privileges, AppArmor refuses to start the containers of Docker's snap (snapd bug 1908448).
+    is_snap = engine.info().get("DockerRootDir", "").startswith("/var/snap/")
+
     memory_bytes = settings.number("SEAT_MEMORY_MB", 256) * MIB
     c.Spawner.mem_limit = memory_bytes
     c.Spawner.cpu_limit = settings.number("SEAT_CPUS", 0.5, float)
@@ -107,7 +110,7 @@ def configure_seats(c: Config, idle_seconds: int) -> None:
         "memswap_limit": memory_bytes,
         "pids_limit": settings.number("SEAT_PROCESSES", 128),
         "cap_drop": ["ALL"],
-        "security_opt": ["no-new-privileges"],
+        "security_opt": [] if is_snap else ["no-new-privileges"],
         "read_only": True,
         "tmpfs": {"/tmp": "size=64m"},
     }

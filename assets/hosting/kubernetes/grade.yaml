@@ -1,4 +1,4 @@
-# A pod that sees the hand-ins of all seats (docs/teaching/hosting.md). Replace IMAGE with the seats' image.
+# A pod that sees the hand-ins of all seats (docs/teaching/kubernetes.md). Replace IMAGE with the seats' image.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# replab's seats for the Zero to JupyterHub chart, in a namespace with Pod Security `restricted` (docs/teaching/hosting.md).
+# replab's seats for the Zero to JupyterHub chart, in a namespace with Pod Security `restricted` (docs/teaching/kubernetes.md).
 # Your own values file adds the image, the login and the address.
 
 hub:
