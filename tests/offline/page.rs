@@ -51,13 +51,12 @@ fn texts(script: &Script) -> Vec<&str> {
 /// Every twentieth lesson: all of them take half a minute.
 #[test]
 fn page_has_all_lesson_text_and_is_self_contained() {
-    export(SHIPPED.iter().map(|(name, _)| *name).step_by(20));
-}
-
-#[test]
-#[ignore = "long: exports all lessons"]
-fn the_page_of_each_lesson_has_all_its_words() {
-    export(SHIPPED.iter().map(|(name, _)| *name));
+    let step = if std::env::var_os("REPLAB_ALL_PAGES").is_some() {
+        1
+    } else {
+        20
+    };
+    export(SHIPPED.iter().map(|(name, _)| *name).step_by(step));
 }
 
 fn export(names: impl Iterator<Item = &'static str> + Send) {

@@ -14,22 +14,6 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// other tests.
 const MANUAL_ONLY: [&str; 3] = ["e2e::screenshots::", "mismatches::hunt", "runner::"];
 
-/// Parts of the names of tests that fail beside others.
-const ALONE: [&str; 8] = [
-    // Lesson 24 allows one second to notice a crash, and lesson 69 ten seconds for a restart.
-    "24-automatic-failover",
-    "::lesson_24::",
-    "69-restart-all-nodes",
-    "::lesson_69::",
-    // Lesson 05 compares the throughput of one, two and three servers.
-    "05-read-scaling",
-    // No server may answer late after replab has resumed.
-    "jobs::suspend_and_resume",
-    // These need both cores of a small machine: two browsers with a class, and four primaries with their standbys.
-    "::two_students_play_",
-    "cases::four_masters_",
-];
-
 #[derive(clap::Args)]
 pub struct SuiteOptions {
     /// Runs the extended suite.
@@ -82,11 +66,6 @@ pub fn select(mut tests: Vec<Test>, options: &SuiteOptions) -> Vec<Test> {
 /// Whether an ignored test runs only when it is asked for by name.
 pub fn is_manual(test: &str) -> bool {
     MANUAL_ONLY.iter().any(|prefix| test.starts_with(prefix))
-}
-
-/// Whether no other test may run at the same time.
-pub fn runs_alone(test: &str) -> bool {
-    ALONE.iter().any(|part| test.contains(part))
 }
 
 /// Whether the run should regenerate the recordings and docs/reference/faults.md.

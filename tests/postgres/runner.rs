@@ -2,8 +2,10 @@
 //! the extended suite. Each test has its own process, whose output is shown only if it fails.
 
 mod cpu_share;
+mod demand;
 mod durations;
 mod postgresql;
+mod queue;
 mod stop;
 mod tests;
 
@@ -11,10 +13,11 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -22,17 +25,15 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tempfile::TempDir;
 
 use self::cpu_share::CpuShare;
+use self::demand::Demand;
 use self::durations::Durations;
+use self::queue::Queue;
 use crate::extended::{self, items};
 use crate::support::{env, skip};
 
 /// Most tests take seconds. On a new machine one may first download packages, build an image or install a toolchain.
 /// Beside other tests, the first build of the class's image takes 16 minutes on two cores.
 const TIMEOUT: Duration = Duration::from_mins(30);
-/// Tests mostly wait for their servers, so several share a core.
-const TESTS_PER_CORE: usize = 3;
-/// Each test runs several servers, and a Docker engine has only about 30 networks.
-const MAX_THREADS: usize = 12;
 /// The exit code of a run that a signal ended.
 const INTERRUPTED: u8 = 130;
 /// The exit code of a test that an ordinary user can't run.
@@ -110,7 +111,18 @@ struct Options {
 }
 
 impl Options {
-    /// Whether the filters, `--skip` and `--ignored` select this test.
+    /// Whether a test belongs to this kind of run. The others aren't listed, so "ignored" counts only real skips.
+    fn includes(&self, test: &Test) -> bool {
+        self.libtest.include_ignored || test.is_ignored == self.libtest.ignored
+    }
+
+    fn max_tests_at_once(&self) -> Option<usize> {
+        let variable = std::env::var("RUST_TEST_THREADS").ok();
+        let from_variable = variable.map(|text| text.parse().expect("RUST_TEST_THREADS is a number"));
+        self.libtest.test_threads.or(from_variable)
+    }
+
+    /// Whether the filters and `--skip` select this test.
     fn selects(&self, test: &Test) -> bool {
         let matches = |filter: &String| {
             if self.libtest.exact {
@@ -119,7 +131,7 @@ impl Options {
                 test.name.contains(filter)
             }
         };
-        if self.libtest.skip.iter().any(matches) || (self.libtest.ignored && !test.is_ignored) {
+        if self.libtest.skip.iter().any(matches) {
             return false;
         }
 
@@ -139,7 +151,7 @@ pub fn main() -> ExitCode {
     let mut tests = if options.suite.extended {
         all_tests()
     } else {
-        test_functions().collect()
+        test_functions().filter(|test| options.includes(test)).collect()
     };
     durations::sort_longest_first(&mut tests);
     if options.suite.extended {
@@ -157,7 +169,7 @@ pub fn main() -> ExitCode {
     let runs_any = selected > 0 && !options.libtest.list;
     let run = Arc::new(Run::new(&options, runs_any));
     let trials = tests.into_iter().map(|test| trial(test, &run)).collect();
-    let args = libtest_arguments(&options);
+    let args = libtest_arguments(&options, selected);
 
     let _cpu_share = (runs_any && options.suite.extended).then(CpuShare::enter);
     stop::watch_signals();
@@ -170,6 +182,9 @@ pub fn main() -> ExitCode {
         eprintln!("{} tests were filtered out\n", total - selected);
     }
     run.print_skipped();
+    if !options.suite.extended {
+        eprintln!("The slow tests are in the extended suite: cargo test --test postgres -- --extended\n");
+    }
     if options.save_durations {
         durations::save(run.durations.lock().unwrap().clone());
     }
@@ -208,27 +223,27 @@ fn run_as_child(name: &str) -> ExitCode {
 }
 
 /// The arguments for libtest-mimic. It takes only one filter, so it gets tests that are already filtered.
-fn libtest_arguments(options: &Options) -> Arguments {
+fn libtest_arguments(options: &Options, test_count: usize) -> Arguments {
     let mut args = options.libtest.clone();
     args.filter = None;
     args.skip.clear();
-    args.include_ignored |= options.suite.extended;
-    args.test_threads.get_or_insert_with(default_threads);
+    args.ignored = false;
+    // The queue decides which test runs next, so each test waits for its turn on a thread of its own.
+    args.test_threads = Some(test_count.max(1));
     args
-}
-
-fn default_threads() -> usize {
-    if let Ok(threads) = std::env::var("RUST_TEST_THREADS") {
-        return threads.parse().expect("RUST_TEST_THREADS is a number");
-    }
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores * TESTS_PER_CORE).min(MAX_THREADS)
 }
 
 fn trial(test: Test, run: &Arc<Run>) -> Trial {
     let run = Arc::clone(run);
-    let is_ignored = test.is_ignored;
-    Trial::ignorable_test(test.name.clone(), move || run.run(&test)).with_ignored_flag(is_ignored)
+    let demand = Demand::of(&test.name);
+    let turn = run.queue.lock().unwrap().push(demand);
+
+    Trial::ignorable_test(test.name.clone(), move || {
+        turn.recv()?;
+        let outcome = panic::catch_unwind(AssertUnwindSafe(|| run.run(&test)));
+        run.queue.lock().unwrap().finish(demand);
+        outcome.unwrap_or_else(|payload| panic::resume_unwind(payload))
+    })
 }
 
 /// The path of a test's file in `dir`. A test's name may contain `/`, and artifact uploads refuse `:`.
@@ -250,8 +265,7 @@ struct Run {
     skipped: Mutex<BTreeMap<String, usize>>,
     /// How long each test took that passed.
     durations: Mutex<Durations>,
-    /// Running tests share it, except those that must run alone.
-    machine: RwLock<()>,
+    queue: Mutex<Queue>,
 }
 
 impl Run {
@@ -277,14 +291,11 @@ impl Run {
             drops_root: is_root && options.suite.extended && !extended::is_blessing(),
             skipped: Mutex::default(),
             durations: Mutex::default(),
-            machine: RwLock::default(),
+            queue: Mutex::new(Queue::new(options.max_tests_at_once())),
         }
     }
 
     fn run(&self, test: &Test) -> Result<Completion, Failed> {
-        let is_alone = extended::runs_alone(&test.name);
-        let _exclusive = is_alone.then(|| self.machine.write());
-        let _shared = (!is_alone).then(|| self.machine.read());
         if stop::is_requested() {
             return Ok(Completion::ignored_with("interrupted"));
         }

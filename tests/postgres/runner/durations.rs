@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 
+use super::demand::Demand;
 use super::{Test, all_tests};
-use crate::extended::runs_alone;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/postgres/durations.txt");
 /// The order of shorter tests doesn't matter, so the file leaves them out.
@@ -24,12 +24,12 @@ pub fn load() -> Durations {
     durations
 }
 
-/// Those that run alone come last, so that they hold up no others.
+/// Sorts within each [`Demand::phase`].
 pub fn sort_longest_first(tests: &mut [Test]) {
     let durations = load();
     tests.sort_by_cached_key(|test| {
         (
-            runs_alone(&test.name),
+            Demand::of(&test.name).phase(),
             Reverse(durations.get(&test.name)),
             test.name.clone(),
         )

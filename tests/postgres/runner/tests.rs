@@ -1,5 +1,6 @@
 //! The runner, tested by running this binary on the samples below.
 
+use std::cmp::Reverse;
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -8,8 +9,8 @@ use std::process::Command;
 use rustix::process::{Signal, getppid, kill_process};
 use tokio::runtime::Handle;
 
+use super::demand::{Demand, Networks, WHOLE_MACHINE};
 use super::durations;
-use crate::extended::runs_alone;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::skip::{SUMMARY, skip};
 
@@ -102,12 +103,18 @@ fn options_of_libtest_work() {
     assert_eq!(listed(&["--ignored", "runner::"]), format!("{SAMPLE}: test\n"));
     assert_eq!(listed(&["--exact", "runner::tests::sampl"]), "");
     assert_eq!(
-        listed(&[SAMPLE, "runner::tests::async", "--skip", "multi"])
+        listed(&[SAMPLE, "runner::tests::async", "--skip", "multi", "--include-ignored"])
             .lines()
             .count(),
         2
     );
-    assert!(run("fails", "", &[SAMPLE]).1.contains("0 passed; 0 failed; 1 ignored"));
+    assert_eq!(listed(&[SAMPLE]), "");
+    let (_, output) = run("fails", "", &[SAMPLE]);
+    assert!(
+        output.contains("0 passed; 0 failed; 0 ignored") && output.contains("--extended"),
+        "{output}"
+    );
+
     let (_, output) = run(
         "",
         "",
@@ -168,13 +175,9 @@ fn extended_suite_has_the_long_tests_and_starts_with_the_longest() {
 
     let durations = durations::load();
     assert!(durations.contains_key(&names[0]));
-    assert!(runs_alone(names.last().unwrap()));
-    assert!(
-        names
-            .iter()
-            .rev()
-            .is_sorted_by_key(|name| (!runs_alone(name), durations.get(name)))
-    );
+    assert_eq!(Demand::of(&names[0]).networks, Networks::Exclusive);
+    assert_eq!(Demand::of(names.last().unwrap()).servers, WHOLE_MACHINE);
+    assert!(names.is_sorted_by_key(|name| (Demand::of(name).phase(), Reverse(durations.get(name)))));
 
     let repeat = "links::traffic_is_counted::in_docker_17".to_owned();
     assert!(list_extended(&["--all-combinations"]).contains(&repeat));
