@@ -226,7 +226,14 @@ impl<S: Screen> Learner<S> {
                 .and_then(|(_, rest)| rest.chars().next())
                 .filter(char::is_ascii_digit);
             let has_moved_on = text_number(screen).is_some_and(|number| number > self.text);
-            status.map(|status| status == '0').or(has_moved_on.then_some(true))
+            // A command that fails the task ends the lesson, which then hides the shell with the status in it.
+            let has_failed_task = screen.contains("you can try again") && !shell_has_keys(screen);
+            match status {
+                Some(status) => Some(status == '0'),
+                None if has_moved_on => Some(true),
+                None if has_failed_task => Some(false),
+                None => None,
+            }
         })
     }
 

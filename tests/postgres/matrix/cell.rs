@@ -442,12 +442,17 @@ impl CellRun {
         let wal =
             "SELECT count(pg_logical_emit_message(false, 'replab', repeat('x', 1000000))) FROM generate_series(1, 24)";
         harness.psql(primary, wal).await;
-        if self.mode.has_masters() {
-            // The slot of c is to stay: it moves only where PostgreSQL has logged which transactions run.
-            let is_near = "SELECT pg_log_standby_snapshot() IS NOT NULL AND pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn) < 4000000 \
-                           FROM pg_replication_slots WHERE slot_name = 'a_to_c'";
-            harness.until_psql(primary, is_near, "t").await;
-        }
+
+        // The other slot must survive the checkpoint, so its reader has to catch up first.
+        let is_near = if self.mode.has_masters() {
+            // A logical slot moves only where PostgreSQL has logged which transactions are running.
+            "SELECT pg_log_standby_snapshot() IS NOT NULL AND pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn) < 4000000 \
+             FROM pg_replication_slots WHERE slot_name = 'a_to_c'"
+        } else {
+            "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), restart_lsn) < 4000000 \
+             FROM pg_replication_slots WHERE slot_name = 's2'"
+        };
+        harness.until_psql(primary, is_near, "t").await;
     }
 }
 
