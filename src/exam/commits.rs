@@ -357,7 +357,7 @@ impl<'a> Committed<'a> {
 
         match similar.and_then(|other| self.changed_again(index, other)) {
             Some(row) => Retry::Unknown(format!(
-                "It {}. A later one {}. No other two writes are so similar: it may be a retry with new values.",
+                "It {}. A later commit {}. No other two writes are so similar: it may be a retry with new values.",
                 original.describe(),
                 row.describe()
             )),

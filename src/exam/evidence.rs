@@ -384,7 +384,7 @@ impl Evidence {
             return None;
         }
 
-        let why = "Writes are succeeding again.".to_owned();
+        let why = "Writes succeed again.".to_owned();
         let mut report = TrialReport {
             trial,
             grade: Grade::Passed,
@@ -468,10 +468,7 @@ impl Evidence {
         }
 
         if let Some((_, node)) = self.fault.refused.as_ref().filter(|(at, _)| now < at + STEADY_MS) {
-            let why = format!(
-                "The program is still sending writes to {}, which refuses them.",
-                name(node)
-            );
+            let why = format!("The program still sends writes to {}, which refuses them.", name(node));
             return Some(Problem::new(why, ONLY_PRIMARIES));
         }
 
@@ -494,8 +491,7 @@ impl Evidence {
         if !metrics.lost_channels.is_empty() {
             let channels = joined(&metrics.lost_channels, ", ");
             let why = format!(
-                "Writes are succeeding, but the program did not LISTEN on {channels} again within {limit}. It is \
-                 missing all notifications."
+                "Writes succeed, but the program did not LISTEN on {channels} again within {limit}. It misses all notifications."
             );
             return Some(Problem::new(
                 why,
@@ -525,7 +521,7 @@ impl Evidence {
         if !fault.has_reached_primary {
             // An attempt to connect to a server that is cut off never arrives, so it can't be seen.
             let timeout = if trial == Trial::Cut {
-                " Set connect_timeout: the old primary isn't responding."
+                " Set connect_timeout: the old primary doesn't answer."
             } else {
                 ""
             };
@@ -562,9 +558,9 @@ fn describe_hanging_connections(metrics: &TrialMetrics) -> String {
     match metrics.hanging_connections as u64 {
         0 => String::new(),
         n => format!(
-            " {} {} still waiting for the old primary.",
+            " {} still {} for the old primary.",
             count_with_noun(n, "connection"),
-            singular_or_plural(n, "is", "are")
+            singular_or_plural(n, "waits", "wait")
         ),
     }
 }

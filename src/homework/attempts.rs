@@ -84,7 +84,10 @@ pub(super) fn score(
         let word = rule.word();
         chosen.flags.push(Flag {
             kind: FlagKind::SeveralAttempts,
-            why: format!("they scored {all}; attempt {} counts (--attempt {word})", number + 1),
+            why: format!(
+                "the attempts scored {all}; attempt {} counts (--attempt {word})",
+                number + 1
+            ),
             needs_attention: attempts.iter().any(|attempt| attempt.points > points),
         });
     }

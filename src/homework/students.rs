@@ -258,7 +258,8 @@ fn flag_same_names(files: &mut [GradedFile]) {
 
     for file in files {
         if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
-            let why = "another folder has this name too. If it is one student, put the files into one folder";
+            let why =
+                "another folder has this name too. If both belong to the same student, put the files into one folder";
             file.add_flag(FlagKind::SameName, why);
         }
     }

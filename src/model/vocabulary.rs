@@ -7,6 +7,7 @@ pub mod ids;
 pub(crate) mod lsn;
 pub(crate) mod mutex;
 pub mod ranges;
+pub(crate) mod reworded;
 pub mod rng;
 pub mod sentences;
 pub mod sql;

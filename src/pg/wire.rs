@@ -12,7 +12,7 @@ use postgres_protocol::IsNull;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
 use replab_model::cluster::primaries::row_changes::WriteMix;
-use replab_model::escape_control_chars;
+use replab_model::vocabulary::text::describe_error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -64,7 +64,7 @@ impl WireError {
 
 impl From<io::Error> for WireError {
     fn from(error: io::Error) -> Self {
-        Self::Lost(escape_control_chars(&error.to_string()))
+        Self::Lost(describe_error(&error))
     }
 }
 

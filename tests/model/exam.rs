@@ -254,12 +254,12 @@ fn recovery_is_evaluated_from_connection_events() {
     let refused = |at| (at, 0, WireEvent::Error("25006".to_owned(), 9));
     let listen = |at, connection, channel: &str| (at, connection, WireEvent::Listen(channel.to_owned()));
     for (events, grade, why) in [
-        (vec![commit(3_200)], Passed, "Writes are succeeding again."),
+        (vec![commit(3_200)], Passed, "Writes succeed again."),
         (vec![commit(8_100)], Failed, "No write succeeded within 5"),
         (
             vec![(2_100, 0, WireEvent::RequestSent), commit(3_200)],
             Failed,
-            "1 connection is still waiting",
+            "1 connection still waits",
         ),
         (
             vec![refused(2_500), commit(3_200)],
@@ -275,7 +275,7 @@ fn recovery_is_evaluated_from_connection_events() {
         (
             vec![refused(8_900), (8_900, 0, WireEvent::Closed)],
             Failed,
-            "still sending writes",
+            "still sends writes",
         ),
         (vec![listen(0, 0, "jobs"), commit(3_200)], Failed, "LISTEN on jobs"),
         (

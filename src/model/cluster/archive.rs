@@ -24,7 +24,7 @@ pub const DEFAULT_LIMIT_BYTES: u64 = 1 << 30;
 
 /// Why a lab of several groups has no archive.
 pub const ONE_GROUP_ONLY: &str =
-    "a lab with several primaries has no archive: their segments would have the same names";
+    "a lab with several primaries has no archive, because their WAL segments would have the same names";
 
 worded! {
     /// A value of `archive_mode`.

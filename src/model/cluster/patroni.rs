@@ -22,7 +22,7 @@ pub const SCOPE: &str = "lab";
 pub const ETCD: &str = "etcd";
 
 /// Why `--keep` and its key are refused.
-pub const CANNOT_BE_KEPT: &str = "a lab under Patroni can't be kept: its nodes reach etcd through replab";
+pub const CANNOT_BE_KEPT: &str = "a lab under Patroni can't be kept, because its nodes reach etcd through replab";
 
 /// A lease that is older than `loop_wait` by more than this many seconds is no longer being renewed. etcd rounds down.
 const RENEWAL_SLACK_S: u64 = 2;

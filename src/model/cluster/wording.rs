@@ -36,7 +36,7 @@ fn describe_wal_past_fork(model: Model, name: &NodeName, upstream: &NodeName) ->
     match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
             format!(
-                "{name} has replayed more of {own} than {} had when it started timeline {}",
+                "{name} has replayed {own} past the point where {} started timeline {}",
                 next.by, next.id
             )
         }
@@ -77,7 +77,7 @@ fn describe_histories(model: Model, name: &NodeName, upstream: &NodeName) -> Str
             .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
     };
     match pair.describe_timeline_id_clash() {
-        Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream anyway"),
+        Some(why) => format!("{why}. PostgreSQL compares only timeline numbers and may stream anyway"),
         None => format!(
             "{name} is on {}, and {upstream} on {}",
             last_timeline(&pair.node),

@@ -171,7 +171,7 @@ impl CommandHandler for ArchiveCommand {
             ),
             (Self::Fetch(node, true), _) => (
                 Tone::Plain,
-                format!("{node} has a restore_command: it reads from the archive what it can't stream"),
+                format!("{node} has a restore_command, so it fetches WAL from the archive when it can't stream"),
             ),
             (Self::Fetch(node, false), _) => (Tone::Plain, format!("{node} no longer has a restore_command")),
             (Self::Fail(node), _) => {

@@ -294,7 +294,7 @@ fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
     }
     if other_primary(model, name).is_none() {
         return Err(format!(
-            "{name} is the only primary; fencing stops one of two. `kill {name}` kills it"
+            "{name} is the only primary; fencing is for stopping a second primary. `kill {name}` kills it"
         ));
     }
     Ok(())

@@ -41,7 +41,7 @@ impl ServiceAction {
 
 pub(super) fn require_patroni(model: Model<'_>) -> Result<&Patroni, String> {
     let patroni = model.group.patroni.as_ref();
-    patroni.ok_or_else(|| "this lab has no Patroni; `replab up --patroni` starts one that does".to_owned())
+    patroni.ok_or_else(|| "this lab has no Patroni; `replab up --patroni` starts a lab with Patroni".to_owned())
 }
 
 /// The node whose REST API takes a change of the dynamic configuration.

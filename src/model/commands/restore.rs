@@ -152,7 +152,7 @@ impl CommandHandler for RestoreCommand {
                 .map(|backup| describe_backup(model, backup)),
             (Self::Point(name), RestoreOutput::PointCreated(lsn)) => Some((
                 Tone::Plain,
-                format!("the restore point {name} is at {lsn}; it can be restored once its segment is archived"),
+                format!("the restore point {name} is at {lsn}; you can restore to it once its WAL segment is archived"),
             )),
             (Self::Restore(RestoreRequest { node, .. }), RestoreOutput::Restored { reading, .. })
             | (Self::Count(node), RestoreOutput::Counted(reading)) => {
@@ -231,7 +231,7 @@ fn space_for_backup(model: Model) -> DiskSpace {
     let in_store = DiskSpace {
         bytes: limit.saturating_sub(size),
         limited_by: format!(
-            "the store is using {} of {}; `archive limit SIZE` raises that",
+            "the store is using {} of {}; `archive limit SIZE` raises the limit",
             format_bytes(size),
             format_bytes(limit)
         ),

@@ -76,7 +76,7 @@ impl CommandHandler for SharedRowsCommand {
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
         format!(
-            "Where rows of {} differ between {a} and {b}, {other}'s version will be discarded.",
+            "If a row in {} differs between {a} and {b}, {other}'s version will be discarded.",
             self.table_name()
         )
     }
@@ -258,14 +258,15 @@ fn subscriptions_between<'a>(
     if let Some(unknown) = [a, b].into_iter().find(|name| !model.shared.group_names.contains(name)) {
         let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
         return Err(match names.as_slice() {
-            [] => "this lab has one group; `replab up --masters 2` opens one with two that get each other's writes"
+            [] => "this lab has one group; `replab up --masters 2` opens a lab with two groups that get each other's \
+                   writes"
                 .to_owned(),
             names => format!("there is no group {unknown}; the groups are {}", names.join(", ")),
         });
     }
 
     if a == b {
-        return Err(format!("{a} has one copy; name two groups"));
+        return Err(format!("{a} can't be compared with itself; name two groups"));
     }
 
     let subscription = |from: &GroupName, to: &GroupName| {

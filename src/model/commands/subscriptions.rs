@@ -174,7 +174,7 @@ impl CommandHandler for SubscriptionCommand {
                 let parts = parts.join(" and ");
                 (
                     Tone::Warn,
-                    format!("{text}. A publication leaves out {parts}: there the copies can differ"),
+                    format!("{text}. A publication leaves out {parts}, so the copies can differ there"),
                 )
             }
             (Self::ConflictPolicy(policy), _) => (
@@ -328,7 +328,7 @@ fn require_group(model: Model, group: &GroupName) -> ValidationResult {
 
     let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
     match names.as_slice() {
-        [] => Err("this lab has one group; `replab up --masters 2` opens one with two".to_owned()),
+        [] => Err("this lab has one group; `replab up --masters 2` opens a lab with two groups".to_owned()),
         names => Err(format!(
             "there is no group {group}; the groups are {}",
             names.join(", ")
@@ -422,8 +422,8 @@ fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
         }
         ConflictPolicy::Owners => "a row can be changed only where it was created. Clients of other groups are refused",
         ConflictPolicy::FirstWriter => {
-            "where two servers each write a row once, the earlier write wins. If one writes before and after the \
-             other, the copies stay different"
+            "when two servers each write a row once, the earlier write wins. If one server writes both before and \
+             after the other, the copies stay different"
         }
     }
 }

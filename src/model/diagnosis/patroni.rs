@@ -321,9 +321,9 @@ fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
 }
 
 fn explain_other_cluster(name: &NodeName) -> Diagnosis {
-    let text = "Its data directory comes from a different run of initdb, so Patroni has exited. With an empty one, \
-                Patroni copies the leader when it starts. So move the directory away first, and then start Patroni: \
-                both steps are needed.";
+    let text = "Its data directory comes from a different run of initdb, so Patroni has exited. With an empty \
+                directory, Patroni copies the leader when it starts. So move the directory away first, and then \
+                start Patroni: both steps are needed.";
     Diagnosis {
         fix: vec![ShellLine::new(name, "mv $PGDATA $(mktemp -d ~/old.XXXXXX)")],
         ..explained("patroni-other-cluster", text)

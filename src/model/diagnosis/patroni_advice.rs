@@ -36,7 +36,7 @@ impl Model<'_> {
         }
         if finding.symptom == Symptom::CommitsWait && self.has_foreign_rule(finding.node) {
             diagnosis.explanation += " Patroni didn't choose that rule. The fix removes it from postgresql.auto.conf; \
-                                      if it stays, look for it in `patronictl show-config`.";
+                                      if the rule persists, look for it in `patronictl show-config`.";
             let reset = r#"psql -c "ALTER SYSTEM RESET synchronous_standby_names" -c "SELECT pg_reload_conf()""#;
             diagnosis.fix = vec![ShellLine::new(name, reset)];
         }
@@ -95,7 +95,7 @@ fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diag
         Remedy::Repoint => diagnosis.fix.clear(),
         Remedy::ChangeSetting => {
             diagnosis.explanation += " Change the setting where it is defined. `patronictl edit-config -p NAME=` \
-                                      removes one from Patroni's configuration.";
+                                      removes a setting from Patroni's configuration.";
             diagnosis.fix.clear();
             let places = [SHOW_CONFIG, "sed /conninfo/d $PGDATA/postgresql.auto.conf"];
             diagnosis.inspect = places.map(|script| ShellLine::new(name, script)).into();

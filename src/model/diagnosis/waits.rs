@@ -56,9 +56,9 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
         WaitKind::BackupArchive => (
             "backup-waits-for-archiver",
             format!(
-                "A base backup ends only when its last segment is archived, and {node} hasn't archived that yet. Without that \
-                 WAL the backup can't be restored. A standby can't finish a segment itself, so for a backup of one, run \
-                 `SELECT pg_switch_wal()` on the primary."
+                "A base backup ends only when its last segment is archived, and {node} hasn't archived that yet. \
+                 Without that WAL the backup can't be restored. A standby can't finish a segment itself, so if you \
+                 are backing up a standby, run `SELECT pg_switch_wal()` on the primary."
             ),
         ),
     };

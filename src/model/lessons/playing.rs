@@ -232,7 +232,10 @@ impl<'a> LessonRunner<'a> {
         script.at = steps;
         script.jump = None;
         if let Some(step) = script.fatal_step_index().map(|at| at + 1) {
-            let text = format!("the lesson stops here, at step {step} of {steps}: the remaining text would be wrong");
+            let text = format!(
+                "the lesson stops here, at step {step} of {steps}, because the remaining text would \
+                                be wrong"
+            );
             self.log_to_journal(Tone::Bad, text);
         }
         true

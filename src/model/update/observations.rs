@@ -402,8 +402,8 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     };
 
     let text = format!(
-        "replab was stalled for {lasted}. During that time it didn't sample, write or relay anything: no node is to \
-         blame for that silence"
+        "replab was stalled for {lasted}. During that time it didn't sample, write or relay anything, so no node is \
+         to blame for that silence"
     );
     if model.number == 0 {
         model.shared.log(EntryKind::Stalled, Tone::Warn, text);

@@ -18,6 +18,25 @@ pub fn escape_control_chars(text: &str) -> String {
     out
 }
 
+/// An error's message as the screen shows it: safe for a terminal, and without the system's error number.
+pub fn describe_error(error: &impl ToString) -> String {
+    escape_control_chars(&without_os_error_code(&error.to_string()))
+}
+
+/// Removes each " (os error 111)", which Rust appends to the system's message and which tells a learner nothing.
+pub fn without_os_error_code(text: &str) -> String {
+    const START: &str = " (os error ";
+    let mut parts = text.split(START);
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix(')') {
+            Some(rest) => out.push_str(rest),
+            None => out.extend([START, part]),
+        }
+    }
+    out
+}
+
 /// The text with its first letter in upper case.
 ///
 /// A first word that looks like the name of a node or setting (`p`, `s1`, `wal_level`) stays as it is.

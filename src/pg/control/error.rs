@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use replab_model::escape_control_chars;
 use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
+use replab_model::vocabulary::text::describe_error;
 
 use crate::connect::ConnectError;
 
@@ -67,7 +68,7 @@ impl From<tokio_postgres::Error> for ControlError {
         }
 
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
-        Self::Lost(escape_control_chars(&cause))
+        Self::Lost(describe_error(&cause))
     }
 }
 
@@ -88,7 +89,7 @@ impl From<ControlError> for ErrorReport {
 impl ControlError {
     pub(crate) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
         match why {
-            ConnectError::Unreachable(error) => Self::Connect(address, escape_control_chars(&error.to_string())),
+            ConnectError::Unreachable(error) => Self::Connect(address, describe_error(&error)),
             ConnectError::Refused(error) => Self::from(error).while_connecting(address),
         }
     }

@@ -174,6 +174,23 @@ fn firewall_is_reported_when_it_appears_and_disappears() {
 }
 
 #[test]
+fn a_standbys_silence_keeps_counting_when_the_primary_dies() {
+    let mut lab = Lab::with(None);
+    let mut sample = primary("", &[("s1", "async", 60), ("s2", "async", 100)], 0);
+    sample.senders[0].reply_age_us = Some(6_000_000);
+    lab.observe("p", sample);
+    lab.command("kill p");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.wait_ms(4_000);
+
+    let link = &lab.model.first_group().replication_status()[0].link;
+    assert!(
+        matches!(link, LinkStatus::LastKnown { ms: 10_000..11_000, .. }),
+        "{link:?}"
+    );
+}
+
+#[test]
 fn dead_primarys_last_sample_is_kept_and_ages() {
     let mut lab = Lab::with(None);
     lab.command("kill p");

@@ -49,8 +49,8 @@ pub enum ArchiveAction {
 spellings! {
     ArchiveCommand;
     "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]"
-        "the WAL archive: set archive_mode, end a segment, let a standby read from it, or inject a fault; with no \
-         argument, show its contents" by parse_limit:
+        "manage the WAL archive: set archive_mode, switch segments, let a standby fetch WAL, or inject a fault; with \
+         no argument, show its contents" by parse_limit:
         [] => Status;
         [mode] => Mode(mode);
         ["switch"] => Switch;

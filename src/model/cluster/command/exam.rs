@@ -15,7 +15,7 @@ pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
 
 spellings! {
     ExamCommand;
-    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "the shop, a script with psql, runs a trial of `replab exam` with this connection string. A host is a node, or primary" by parse:
+    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "run a `replab exam` trial on the shop (a psql script) with this connection string. Each host is a node name or `primary`" by parse:
     display {
         Self(trial, pairs) => ("exam {trial} {}", pairs.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")),
     }
@@ -32,7 +32,7 @@ pub(crate) fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
             .filter(|(keyword, value)| is_plain(keyword) && is_plain(value));
         let (keyword, value) = pair.ok_or_else(|| {
             format!(
-                "{} is not KEYWORD=VALUE, of letters, digits, `_`, `-` and commas",
+                "{} is not KEYWORD=VALUE; use only letters, digits, `_`, `-` and commas",
                 quote_input(word)
             )
         })?;

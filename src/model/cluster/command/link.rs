@@ -23,9 +23,9 @@ const MIN_LIFETIME_US: u64 = 100_000;
 spellings! {
     LinkCommand;
     "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| parse_fault_command(LinkFaultKind::Cut, a)):
-    "isolate" "A" "cut every link of a node, its clients' too":
+    "isolate" "A" "cut all of a node's links, including the client link":
         [(end..)] => Inject(LinkFaultKind::Cut, LinkSelector::Of(end));
-    "refuse" "A B | A -> B" "refuse connections: open ones are reset, and so are new ones" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
+    "refuse" "A B | A -> B" "refuse new connections, and reset open ones" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
     "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by parse_slow:
     "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by parse_throttle:
     "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by parse_expire:

@@ -38,14 +38,14 @@ pub enum MemberCommand {
 
 spellings! {
     MemberCommand;
-    "follow" "STANDBY NODE | all NODE" "repoint a standby to another upstream, or every node that can":
+    "follow" "STANDBY NODE | all NODE" "repoint one standby, or all eligible ones, to a new upstream":
         ["all" node] => FollowAll(node);
         [standby upstream] => Follow { standby, upstream };
     "rejoin" "NODE [rewind | rebuild]" "rejoin a node as a standby: count its stranded rows, then run pg_rewind or else pg_basebackup":
         [node] => Rejoin { node, method: None };
         [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
         [node "rebuild"] => Rejoin { node, method: Some(RejoinMethod::Rebuild) };
-    "add" "NAME [from NODE] | NAME fresh | NAME empty" "a new standby by pg_basebackup, a separately initialised server, or an empty data directory to fill in a shell":
+    "add" "NAME [from NODE] | NAME fresh | NAME empty" "add a standby with pg_basebackup, a separately initialised server, or an empty data directory to fill in a shell":
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
         [name "fresh"] => AddFresh(name);

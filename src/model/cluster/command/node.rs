@@ -62,7 +62,7 @@ spellings! {
         [node] => PowerAction(PowerAction::Stop, node);
     "start" "NODE" "start a node that is down":
         [node] => PowerAction(PowerAction::Start, node);
-    "restart" "NODE" "shut a node down cleanly and start it: some settings need a restart":
+    "restart" "NODE" "restart a node cleanly, as some settings require":
         [node] => PowerAction(PowerAction::Restart, node);
     "freeze" "NODE" "freeze every process of a node: connected, but silent":
         [node] => PowerAction(PowerAction::Freeze, node);

@@ -126,7 +126,7 @@ pub enum PatroniAction {
 spellings! {
     PatroniCommand;
     "patroni" "kill|stop|start|freeze|thaw NODE | set NAME VALUE | pause | resume" "act on a node's Patroni alone, or change the dynamic configuration (needs --patroni)":
-        ["set" setting value] if PatroniSetting::accepts(setting, String::as_str(&value)), "ttl takes seconds from 20, maximum_lag_on_failover bytes, the others on or off, and synchronous_mode also quorum" => Set(setting, value);
+        ["set" setting value] if PatroniSetting::accepts(setting, String::as_str(&value)), "ttl must be at least 20 seconds, and maximum_lag_on_failover is in bytes. The other settings take on or off; synchronous_mode also accepts quorum" => Set(setting, value);
         ["pause"] => Pause;
         ["resume"] => Resume;
         [action node] => Patroni(action, node);

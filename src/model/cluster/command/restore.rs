@@ -28,9 +28,9 @@ spellings! {
         [name] => Backup { name: Some(name), from: None };
     "restore-point" "NAME" "mark this moment in the primary's WAL, as a target for `restore`":
         [name] => Point(name);
-    "restore" "NEW [from BACKUP] [to TARGET] [timeline N] [archive on]" "a new node from a backup and the archive; TARGET is latest, 30s ago, 00:41, a timestamp, an LSN, a restore point, before XID or before drop":
+    "restore" "NEW [from BACKUP] [to TARGET] [timeline N] [archive on]" "restore a new node from a backup and the archive; TARGET is latest, 30s ago, 00:41, a timestamp, an LSN, a restore point, before XID or before drop":
         [(request..)] => Restore(request);
-    "count" "NODE" "count the acknowledged writes of a restored copy again: present, left out and missing":
+    "count" "NODE" "recount the acknowledged writes on a restored copy: present, left out and missing":
         [node] => Count(node);
 }
 

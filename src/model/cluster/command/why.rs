@@ -14,7 +14,7 @@ pub enum WhyCommand {
 
 spellings! {
     WhyCommand;
-    "why" "[NODE]" "what is broken, the evidence, and the commands that fix it; during a task it counts as a hint":
+    "why" "[NODE]" "show what is broken, the evidence, and the commands that fix it; during a task it counts as a hint":
         [] => Cluster;
         [node] => Node(node);
 }

@@ -529,7 +529,8 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
     {
         let other = &sender.name;
         text += &format!(
-            "; a connection called {other} counted too, and {node} may be missing writes that only it confirmed"
+            "; a connection called {other} also counted as a synchronous standby, so {node} may be missing writes \
+             that only it confirmed"
         );
     }
     text
@@ -541,8 +542,8 @@ fn describe_delays(model: Model, answers: &[PollAnswer], elected: &NodeName) -> 
     let delay = |name| model.node(name).and_then(Node::apply_delay_ms).map(format_delay);
     if let Some(delay) = delay(elected) {
         return format!(
-            "; {elected} is delayed by {delay}, but no undelayed standby that answered has as much WAL: it replays all of it now, and is no \
-             longer a delayed copy"
+            "; {elected} is delayed by {delay}, but no undelayed standby that answered has as much WAL. It is \
+             replaying all that WAL now, and is no longer a delayed copy"
         );
     }
 

@@ -62,8 +62,8 @@ impl Topology {
         let has_standbys = self.nodes.iter().any(|node| node.upstream.is_some());
         let initial = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting);
         if has_standbys && let Some((_, least)) = initial {
-            let why =
-                "replab's servers start with that, and PostgreSQL won't start a standby with less than its primary had";
+            let why = "replab's servers start with that value, and PostgreSQL won't start a standby with less than its \
+                 primary had";
             return Some((*least, why.to_owned()));
         }
 

@@ -165,7 +165,8 @@ impl ContentionResult {
         let [in_rows, in_journal] = self.counted;
         if in_rows < in_journal {
             sentences.push(format!(
-"The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
+"The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}, because a change that loses a \
+ conflict also loses its increment"
 ));
         }
 

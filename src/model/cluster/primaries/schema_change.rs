@@ -44,7 +44,7 @@ impl SchemaChange {
             ));
         }
         if self.differences.is_empty() {
-            sentences.push("What it touched has the same definitions and publications".to_owned());
+            sentences.push("The affected objects have the same definitions and publications".to_owned());
         }
 
         let compared_only_new_empty_tables = self.rows == 0 && self.compared == self.published;

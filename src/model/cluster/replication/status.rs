@@ -171,15 +171,18 @@ impl Model<'_> {
         };
 
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
+        let since_last_reply_ms = |row: &SenderRow| {
+            let age_when_sampled = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
+            age_when_sampled + self.shared.now.ms_since(sampled_at)
+        };
         match row {
             _ if self.has_diverged(node) && node.is_running() => LinkStatus::Forked,
             Some(_) if !upstream.is_responding() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
-            Some(row) if !upstream.is_responding() => last_known(row, self.shared.now.ms_since(sampled_at)),
+            Some(row) if !upstream.is_responding() => last_known(row, since_last_reply_ms(row)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
             Some(row) if row.state != Stream::Startup && self.is_silent(upstream, row) => {
-                let age = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
-                last_known(row, age + self.shared.now.ms_since(sampled_at))
+                last_known(row, since_last_reply_ms(row))
             }
             Some(row) => LinkStatus::Connected(row.state),
             None => LinkStatus::Disconnected,

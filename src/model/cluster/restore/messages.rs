@@ -21,8 +21,9 @@ pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (To
     );
     match node.sync_rule_text().filter(|rule| !rule.trim().is_empty()) {
         Some(rule) => {
-            let trap =
-                format!("It has the backup's synchronous_standby_names ({rule}), so its commits will wait forever");
+            let trap = format!(
+                "It inherited the backup's synchronous_standby_names ({rule}), so its commits will wait forever"
+            );
             (Tone::Warn, format!("{text}. {trap}"))
         }
         None => (Tone::Plain, text),
@@ -78,8 +79,8 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
 
     if let Some(CommitRecord { xid, time, .. }) = &reading.chosen_drop {
         sentences.push(format!(
-            "`before drop` chose transaction {xid}, committed at {time}: the last archived one that dropped, truncated or rewrote a table. \
-             It doesn't find DROP DATABASE"
+            "`before drop` chose transaction {xid}, committed at {time}. That is the last archived transaction that \
+             dropped, truncated or rewrote a table. The search can't detect DROP DATABASE"
         ));
     }
 
@@ -89,8 +90,9 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
     }
 
     if !reading.unreadable_databases.is_empty() {
-        let trap = "If it was dropped later: DROP DATABASE destroys a database before its commit, and recovery to a time stops only at a \
-            commit. Restore to a time before the commit that precedes it";
+        let trap = "It may have been dropped after the target. DROP DATABASE destroys a database before its commit, \
+            and recovery to a time stops only at a commit. Restore to a time before the commit that precedes \
+            it";
         sentences.push(trap.to_owned());
     } else if !restore.locked.is_empty() {
         let tables = joined(&restore.locked, ", ");
@@ -254,7 +256,8 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
         "the backup is newer than the target, and recovery only goes forward; choose a later target or an older backup"
             .to_owned()
     } else if is("timeline-not-a-child") && request.timeline == TargetTimeline::Latest {
-        "the archive's highest timeline forked off before this backup; `timeline current` stays on the backup's"
+        "the archive's highest timeline forked off before this backup; `timeline current` stays on the backup's \
+         timeline"
             .to_owned()
     } else if is("timeline-not-a-child") {
         format!(

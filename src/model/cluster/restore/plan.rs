@@ -112,7 +112,7 @@ impl Model<'_> {
         let is_relative = matches!(request.target, Target::Ago(_) | Target::LabTime(_));
         if is_relative && at.is_none() && backups[0].source.is_none() {
             return Err(
-                "the lab reads the servers' clock with its own first `backup`; write the target as a timestamp"
+                "the lab doesn't know the servers' time until its first `backup`; write the target as a timestamp"
                     .to_owned(),
             );
         }

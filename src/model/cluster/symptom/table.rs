@@ -1,4 +1,4 @@
-//! The table of symptoms. The lists in `docs/learning/why.md` are generated from it.
+//! The table of symptoms. The lists in `docs/reference/findings.md` are generated from it.
 
 use serde::{Deserialize, Serialize};
 
@@ -154,7 +154,7 @@ symptoms! {
         summary: "{node} has stopped reading the archive",
         end: None,
         inspect: r#"psql -c "SHOW restore_command"; ls $ARCHIVE | tail"#,
-        when: "a standby that only reads the archive can't get past a segment that is there",
+        when: "a standby that only reads the archive can't get past a segment, although the archive has it",
     }
     NotArchiving = "not archiving" {
         level: Problem,

@@ -157,8 +157,9 @@ pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
     let Some(source) = model.primary.clone() else { return };
     if let Some(why) = model.history_pair(node, &source).describe_timeline_id_clash() {
         let text = format!(
-            "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
-             The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
+            "{node} has diverged from {source}: {why}. PostgreSQL compares only timeline numbers, so neither \
+             streaming nor pg_rewind would notice. The rows that only {node} has are counted where they can be read, \
+             then {node} is rebuilt"
         );
         model.log(EntryKind::TimelineIdClash, Tone::Warn, text);
     }

@@ -69,7 +69,7 @@ impl<'a> Model<'a> {
         let (cause, why) = match consumer {
             Some(name) if row.active => (
                 "slot-consumer-behind",
-                format!("{name} is using it and is that far behind."),
+                format!("{name} is using the slot, and is lagging by that amount."),
             ),
             Some(name) => (
                 "slot-inactive",
@@ -82,9 +82,9 @@ impl<'a> Model<'a> {
             None => (
                 "slot-inactive",
                 format!(
-                    "Nothing is connected to it, and none of {}'s standbys is set up to use it. Dropping it frees the \
-                     WAL, but its consumer can then never catch up. So find out whose it is before you run `SELECT \
-                     pg_drop_replication_slot('{}')`.",
+                    "Nothing is connected to the slot, and none of {}'s standbys is set up to use it. Dropping it \
+                     frees the WAL, but its consumer can then never catch up. So find out whose it is before you run \
+                     `SELECT pg_drop_replication_slot('{}')`.",
                     node.name, row.name
                 ),
             ),
@@ -123,8 +123,8 @@ impl<'a> Model<'a> {
             // A slot's name has only lower-case letters, digits and underscores.
             let drop = format!("psql -c \"SELECT pg_drop_replication_slot('{}')\"", row.name);
             let text = format!(
-                "It can't be used any more, and none of {}'s standbys is streaming from it. Its consumer needs a new \
-                 slot, and a new copy of the data.",
+                "The slot can't be used any more, and none of {}'s standbys is streaming from it. Its consumer needs \
+                 a new slot, and a new copy of the data.",
                 node.name
             );
             return Diagnosis {
@@ -174,7 +174,7 @@ impl<'a> Model<'a> {
                 inspect.push(ShellLine::new(&standby.name, SHOW_XMINS));
                 let text = format!(
                     "With hot_standby_feedback, {} is passing on the xmin of its own slot {}, which nothing is \
-                     connected to. A former primary keeps its slots. If nobody needs that one, drop it on {0}.",
+                     connected to. A former primary keeps its slots. If nobody needs that slot, drop it on {0}.",
                     standby.name,
                     slot.name()
                 );
@@ -183,8 +183,8 @@ impl<'a> Model<'a> {
             (Some(name), ..) => {
                 inspect.extend(standby.map(|standby| ShellLine::new(&standby.name, SHOW_OLD_QUERIES)));
                 let text = format!(
-                    "With hot_standby_feedback, {name} reports the xmin of its oldest query, of its slots and of its own \
-                     standbys. A delayed standby reports an old one too."
+                    "With hot_standby_feedback, {name} reports the xmin of its oldest query, of its slots and of its \
+                     own standbys. A delayed standby reports an old xmin too."
                 );
                 ("standby-feedback", text)
             }
@@ -239,7 +239,8 @@ fn explain_confirmed_wal(node: &Node, row: &SlotRow) -> Option<Diagnosis> {
         return Some(explained("slot-restart-behind", text));
     };
 
-    let text = "Its consumer has confirmed most of that WAL, but a logical slot keeps everything since the start of the oldest open \
-                transaction. Ask its owner to commit it. Rolling it back frees the WAL too, but discards its changes.";
+    let text = "Its consumer has confirmed most of that WAL, but a logical slot keeps everything since the start of \
+                the oldest open transaction. Ask that transaction's owner to commit it. Rolling it back frees the \
+                WAL too, but discards its changes.";
     Some(explained("slot-open-transaction", text).with_evidence([describe_blocker(writer)]))
 }

@@ -79,7 +79,8 @@ impl<'a> Model<'a> {
                 "rule-lost-at-promotion",
                 format!(
                     "The former primary had '{}', but settings aren't replicated, so the next failover can lose \
-                     acknowledged writes. Set a rule that names the current standbys, or confirm this with `sync off`.",
+                     acknowledged writes. Set a rule that names the current standbys, or accept asynchronous \
+                     replication with `sync off`.",
                     primary.progress.lost_rule.as_ref()?
                 ),
             ),

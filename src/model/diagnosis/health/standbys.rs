@@ -282,9 +282,9 @@ impl<'a> Model<'a> {
                 }
             }
             (_, Some(target)) => {
-                let text = "Replay is paused, and there is a recovery target: resuming may end recovery there. If it \
-                            protects rows from a later change, copy them first. If you remove the target and restart, \
-                            that change will be replayed.";
+                let text = "Replay is paused, and a recovery target is set, so resuming may end recovery at that \
+                            target. If the target is protecting rows from a later change, copy those rows first. If \
+                            you remove the target and restart, that change will be replayed.";
                 Diagnosis {
                     evidence: vec![target.to_string()],
                     inspect: vec![ShellLine::new(name, SHOW_TARGETS)],

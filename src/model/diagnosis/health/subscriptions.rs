@@ -312,7 +312,7 @@ impl<'a> Model<'a> {
             if others.any(|other| other.name == row.name && other.database != row.database) {
                 diagnosis
                     .evidence
-                    .push(format!("it is the subscription in the database {}", row.database));
+                    .push(format!("the affected subscription is in the database {}", row.database));
             }
         }
 

@@ -5,6 +5,7 @@ use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::commands::routing;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::StepProgress;
+use crate::vocabulary::reworded::contains_quotation;
 use crate::vocabulary::text::joined;
 use crate::{Op, OpId};
 
@@ -137,7 +138,7 @@ impl LessonRunner<'_> {
     pub(super) fn on_action_succeeded(&mut self, detail: String) -> bool {
         match &self.current_step().refused {
             Some(part) => {
-                self.fail_step_and_end_lesson(format!("nothing was refused; \"{part}\" was the expected reason"))
+                self.fail_step_and_end_lesson(format!("nothing was refused; expected a refusal containing \"{part}\""))
             }
             None if self.current_step().has_target_state() => {
                 self.script_mut().goal.readings.clear();
@@ -162,7 +163,9 @@ impl LessonRunner<'_> {
         let script = self.script();
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
         match self.current_step().refused.clone() {
-            Some(part) if why.contains(&part) => self.finish_step(true, format!("refused, as expected: {why}")),
+            Some(part) if contains_quotation(&why, &part) => {
+                self.finish_step(true, format!("refused, as expected: {why}"))
+            }
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
             // `by_effect` is false only in older recordings.
             None if is_learners_turn && (script.goal.is_learners_attempt || !script.by_effect) => {

@@ -77,7 +77,7 @@ impl FromStr for Experiment {
             ["commits-wait", nodes @ ..] => names(nodes).map(Self::CommitsWait),
             ["wal-is-recycled", size @ ..] => match parse_quantity(&size.concat(), SIZES) {
                 Some(bytes) if WAL_LIMITS.contains(&bytes) => Ok(Self::WalIsRecycled(bytes)),
-                _ => Err("wal-is-recycled needs a size from 8MB to 256MB: wal-is-recycled 20MB".to_owned()),
+                _ => Err("wal-is-recycled needs a size from 8MB to 256MB, as in `wal-is-recycled 20MB`".to_owned()),
             },
             ["can-restore", backup] => name(backup).map(Self::CanRestore),
             ["survives-restart", nodes @ ..] => names(nodes).map(Self::SurvivesRestart),

@@ -117,8 +117,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         notices: &["specified neither "],
         may_pass: true,
         explanation: "{node} has neither a primary_conninfo nor a restore_command, so it isn't getting any WAL. \
-            pg_rewind and pg_basebackup copy their source's settings, and write a primary_conninfo only with -R. Set \
-            one, check primary_slot_name, and reload.",
+            pg_rewind and pg_basebackup copy their source's settings, and write a primary_conninfo only \
+            with -R. Set primary_conninfo, check primary_slot_name, and reload.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "grep -cH ^primary_conninfo $PGDATA/postgresql*.conf; postgres -C primary_slot_name")],
         ..STREAMING
@@ -414,7 +414,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "several-targets",
         patterns: &["multiple recovery targets specified"],
         explanation: "{node}'s configuration files set more than one recovery target, but only one is allowed. Keep \
-            the one you want. Without any, {node} would replay everything, including what a target was meant to avoid.",
+            the one you want. With no target, {node} would replay everything, including what a target was \
+            meant to avoid.",
         remedy: Remedy::Inspect,
         commands: SHOW_TARGETS,
         ..RUNNING
@@ -882,9 +883,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-free-worker",
         notices: &["out of background worker slots", "out of logical replication worker slots"],
-        explanation: "Each subscription needs a worker, and so does each table that is being copied. {node} has none \
-            left. Raising the limits needs a restart. Do its standbys first: a standby with a lower \
-            max_worker_processes stops replaying.",
+        explanation: "Each subscription needs a worker, and so does each table that is being copied. {node} has no \
+            free workers. Raising the limits needs a restart. Do its standbys first: a standby with a \
+            lower max_worker_processes stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
             (OwnStandbys, "echo 'max_worker_processes = {more_workers}' >> $PGDATA/postgresql.auto.conf"),

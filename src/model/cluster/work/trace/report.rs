@@ -6,7 +6,7 @@ use crate::cluster::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceOutc
 use crate::vocabulary::terms::CommitLevel;
 use crate::{NodeName, Stamp};
 
-/// A traced commit at one moment. docs/learning/diagrams.md describes the fields.
+/// A traced commit at one moment. docs/reference/socket.md describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceReport {
     pub primary: NodeName,
