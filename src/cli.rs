@@ -119,7 +119,7 @@ pub enum CliCommand {
     Grade(GradeArgs),
     /// Replay a recording; needs neither Docker nor PostgreSQL.
     Replay {
-        /// A file, or the number or name of a lesson with a built-in recording; default: the latest recording.
+        /// A file, `demo`, or the number or name of a lesson with a built-in recording; default: the latest recording.
         recording: Option<String>,
         /// Print plain lines, without the screen.
         #[arg(long)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use color_eyre::eyre::Result;
 use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::lock_ignoring_poison;
-use replab_model::vocabulary::text::escape_keeping_newlines;
+use replab_model::vocabulary::text::{escape_keeping_newlines, without_os_error_code};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
@@ -96,7 +96,7 @@ pub fn print_json(value: &impl Serialize) -> Result<()> {
 
 /// Prints a message on standard error with the `replab:` prefix. It may contain untrusted text.
 pub fn print_message(text: &str) -> io::Result<()> {
-    print_error(&format!("replab: {text}\n"))
+    print_error(&format!("replab: {}\n", without_os_error_code(text)))
 }
 
 /// Prints on standard error without a prefix; `text` must include its newlines.

@@ -12,7 +12,7 @@ use color_eyre::eyre::{Result, WrapErr, eyre};
 use replab_pg::secret::TemplateKey;
 use replab_pg::versions::{SUPPORTED, VersionRequirement};
 use replab_recording::shipped;
-use replab_runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
+use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
 use replab_runtime::process::fetch::tools::Tools;
 use replab_runtime::process::fetch::{self, PackageClient};
 use replab_runtime::process::{ProcessRuntime, Programs, how_to_install, library_path_env, program_environment};
@@ -25,6 +25,7 @@ use crate::app::print::print_message;
 use crate::cli::{GlobalOptions, RelaysChoice};
 
 pub(super) mod capacity;
+mod image;
 mod requirements;
 pub(super) mod tools;
 mod version_gap;
@@ -41,6 +42,8 @@ pub struct RuntimeInfo {
     /// The image, or the directory of the binaries.
     pub source: String,
     pub key: TemplateKey,
+    /// Why the lab doesn't run in Docker, although the user has chosen that on the start screen.
+    pub notice: Option<String>,
 }
 
 /// No runtime was found.
@@ -112,6 +115,7 @@ pub async fn find_runtime(
         kind,
         source,
         key: key.clone(),
+        notice: None,
     };
 
     let tools = match needs.patroni {
@@ -141,7 +145,7 @@ pub async fn find_runtime(
         match Engine::connect().await {
             Ok(engine) => {
                 // The kernel limits a container's CPU time more evenly than replab can limit that of processes.
-                let may_fetch = !required.allows_process_runtime() || needs.cpu_limits;
+                let may_fetch = !required.allows_process_runtime() || needs.cpu_limits || common.prefers_docker;
                 match try_docker(&required, &engine, &lab, may_fetch, probes).await {
                     Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
                     Ok(None) => engine_without_image = Some(engine),
@@ -173,11 +177,15 @@ pub async fn find_runtime(
         match programs {
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
+                let mut info = info("process", dir.clone());
                 if let Some(reason) = fallback_reason {
                     print_notice(common, &format!("{reason}; using the programs in {dir}"));
+                    if common.prefers_docker {
+                        info.notice = Some(format!("running as processes: {reason}"));
+                    }
                 }
                 match process_runtime(common, programs, tools, &dirs, &lab).await {
-                    Ok(runtime) => return Ok((runtime, info("process", dir))),
+                    Ok(runtime) => return Ok((runtime, info)),
                     Err(why) if engine_without_image.is_some() => tried.push(describe_runtime_error("process", &why)),
                     Err(why) => return Err(error_with_hint(why)),
                 }
@@ -347,7 +355,7 @@ async fn try_docker(
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some(image) = obtain_image(required, engine, may_fetch).await? else {
+    let Some(image) = image::obtain(required, engine, may_fetch).await? else {
         return Ok(None);
     };
 
@@ -438,91 +446,8 @@ fn print_notice(common: &GlobalOptions, text: &str) {
     }
 }
 
-/// An image: a local one, else pulled, else built. None: the image isn't here, and `may_fetch` is false.
-async fn obtain_image(
-    required: &Requirements<'_>,
-    engine: &Engine,
-    may_fetch: bool,
-) -> Result<Option<Image>, RuntimeError> {
-    let common = required.common;
-    capacity::raise_and_check_rlimits(false)?;
-    if let Some(root) = engine.local_storage_dir().await {
-        capacity::check_disk_space(&root, common.disk_floor)?;
-    }
-
-    let image = match required.local_image(engine).await? {
-        Some(image) => image,
-        None if !may_fetch => return Ok(None),
-        None => {
-            let choice = required.image_choice();
-            required.check_may_fetch(&choice)?;
-            required.validate_image(pull_or_build_image(common, engine, &choice).await?)?
-        }
-    };
-    if let Some(warning) = &image.warning {
-        print_notice(common, warning);
-    }
-
-    if required.needs.cpu_limits
-        && let Some((why, hint)) = engine.cpu_limit_problem_and_hint().await
-    {
-        let what = "play a lesson that limits each server's CPU time";
-        let why = format!("this engine can't limit a container's CPU time: {why}");
-        return Err(RuntimeError::new(what, why).with_hint(hint));
-    }
-    Ok(Some(image))
-}
-
 pub(super) fn aborted_check_error() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
-}
-
-/// Pulls an image, and builds it if that fails. replab's own images are in no registry, so they are built directly.
-async fn pull_or_build_image(
-    common: &GlobalOptions,
-    engine: &Engine,
-    choice: &ImageChoice,
-) -> Result<Image, RuntimeError> {
-    let progress = progress_printer(common);
-    let local_build = choice.as_local_build();
-    let why = match &choice.explicit {
-        Some(name) if local_build.is_some() => {
-            RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it")
-        }
-        named => {
-            let missing = match named {
-                Some(name) => format!("the image {name} isn't here"),
-                None => format!("no image for PostgreSQL {} is here", choice.major),
-            };
-            print_notice(common, &format!("{missing}: pulling it"));
-            match docker::pull(engine, choice, &progress).await {
-                Ok(image) => return Ok(image),
-                Err(why) => why,
-            }
-        }
-    };
-    let to_build = local_build.as_ref().unwrap_or(choice);
-
-    if let Some(refusal) = docker::why_image_cannot_be_built(to_build) {
-        let hint = match why.hint {
-            Some(hint) => format!("{hint}; {refusal}"),
-            None => refusal,
-        };
-        return Err(RuntimeError {
-            hint: Some(hint),
-            ..why
-        });
-    }
-
-    print_notice(
-        common,
-        &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"),
-    );
-    if confirm("Build it now?".to_owned()).await == Some(false) {
-        return Err(why.with_hint("you chose not to build it"));
-    }
-
-    docker::build(engine, to_build, &progress).await
 }
 
 /// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit

@@ -19,7 +19,7 @@ pub struct GlobalOptions {
     /// The image for Docker nodes, e.g. postgres:17.
     #[arg(long, global = true, value_name = "IMAGE")]
     pub image: Option<String>,
-    /// Where the relays run that cut and slow the links between Docker nodes.
+    /// Where to run the relays, which cut and slow down the links between Docker nodes.
     #[arg(long, global = true, value_enum, default_value_t)]
     pub relays: RelaysChoice,
     /// The directory of PostgreSQL's programs, for the process runtime.
@@ -73,6 +73,9 @@ pub struct GlobalOptions {
     /// Let a lesson file run programs, and your own SQL in it run as superuser. The built-in lessons don't need it.
     #[arg(long, global = true)]
     pub allow_shell: bool,
+    /// Whether a missing image is pulled although local programs would do. Only the start screen sets this.
+    #[arg(skip)]
+    pub prefers_docker: bool,
 }
 
 impl GlobalOptions {
@@ -106,7 +109,7 @@ impl GlobalOptions {
 /// Where nodes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum RuntimeChoice {
-    /// Docker if it has a PostgreSQL image, else programs on this machine, else fetched ones.
+    /// Docker if it has a PostgreSQL image; otherwise an installed or downloaded PostgreSQL.
     #[default]
     Auto,
     /// Containers.
@@ -118,7 +121,7 @@ pub enum RuntimeChoice {
 /// Where the relays between Docker nodes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum RelaysChoice {
-    /// On the host if the nodes can reach it, else in a sidecar container.
+    /// On the host if the nodes can reach it, otherwise in a sidecar container.
     #[default]
     Auto,
     /// In the replab process; if the nodes can't reach it, links can't be cut.
@@ -132,7 +135,7 @@ pub enum RelaysChoice {
 /// The colour theme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ThemeChoice {
-    /// Light if COLORFGBG reports a light background, else dark; dark for exports.
+    /// Light if COLORFGBG reports a light background, otherwise dark. Exports are dark.
     #[default]
     Auto,
     /// Light text on dark.

@@ -136,7 +136,10 @@ pub async fn run_comparison(op: &Operation, subject: ComparisonSubject, bench: &
         },
     };
     if subject == ComparisonSubject::Rules && lab.runtime.sidecar_reason().is_some() {
-        comparing.add_note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
+        comparing.add_note(
+            "the relays run in a sidecar, which takes slightly longer to cut a link, so a few more writes may be \
+             lost than the table says",
+        );
     }
 
     op.report_progress(Milestone::Compared(comparing.results.clone())).await;

@@ -272,7 +272,8 @@ async fn recover_from_failed_promotion(
     }
     promotion::report_writable(op, node).await;
     Failure::Other(format!(
-        "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old_primary}` bring the others back"
+        "{why}; {node} has become the primary anyway; `follow all {node}` and `rejoin {old_primary}` bring the \
+         others back"
     ))
 }
 
@@ -288,7 +289,7 @@ async fn restart_old_primary(op: &Operation, old_primary: &NodeName, why: Failur
     match node::start(op, old_primary).await {
         Ok(()) => Failure::Other(format!("{why}; {old_primary} was started again and stays the primary")),
         Err(also) => Failure::Other(format!(
-            "{why}; {old_primary} was stopped for it and failed to restart: {also}"
+            "{why}; {old_primary} was stopped for the switchover and failed to restart: {also}"
         )),
     }
 }

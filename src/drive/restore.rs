@@ -182,7 +182,8 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
 async fn find_last_drop(op: &Operation, name: &NodeName) -> Result<CommitRecord> {
     record_command(op, name, restore::FIND_DROP_COMMAND);
     let printed = shell::run_checked(&op.lab, name, restore::FIND_DROP_SCRIPT, TIMEOUT).await?;
-    let no_drop = "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
+    let no_drop = "no archived transaction has dropped a table. If a table was just dropped, \
+         `archive switch` archives its segment";
     let commit = restore::parse_commit_record(&printed).ok_or_else(|| Failure::Other(no_drop.to_owned()))?;
 
     let CommitRecord { xid, lsn, .. } = &commit;

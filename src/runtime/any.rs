@@ -66,7 +66,7 @@ impl AnyRuntime {
             Self::Docker(_) => None,
             Self::Process(runtime) => runtime.services(),
         };
-        services.ok_or_else(|| RuntimeError::new("run Patroni", "this lab was not set up for it"))
+        services.ok_or_else(|| RuntimeError::new("run Patroni", "this lab was not set up for Patroni"))
     }
 }
 
@@ -76,6 +76,7 @@ impl AnyRuntime {
         fn postgres_version() -> String;
         fn engine_cli_and_name_prefix() -> Option<(&'static str, String)>;
         fn psql_command(node: &NodeName) -> Option<String>;
+        fn local_psql() -> String;
         fn sidecar_reason() -> Option<String>;
         fn firewall_allow_command() -> Option<&'static str>;
         fn server_side_path(node: &NodeName, node_path: &NodePath) -> String;

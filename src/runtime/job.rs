@@ -51,7 +51,7 @@ pub(crate) async fn run_job(runtime: &(impl Provision + ?Sized), node: &NodeName
         Ok(None) => {
             // It may have started a server, as pg_rewind does. Nothing may be left in the data directory.
             runtime.kill(node).await?;
-            let why = format!("not done after {} s; it was killed", job.limit.as_secs_f32());
+            let why = format!("did not finish within {} s, and was killed", job.limit.as_secs_f32());
             Err(RuntimeError::new(what, why))
         }
         Err(error) => Err(RuntimeError { what, ..error }),

@@ -55,7 +55,7 @@ impl RuntimeError {
     pub fn new(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self {
             what: what.into(),
-            why: why.into(),
+            why: replab_model::vocabulary::text::without_os_error_code(&why.into()),
             hint: None,
         }
     }

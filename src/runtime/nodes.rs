@@ -56,6 +56,10 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     fn psql_command(&self, _node: &NodeName) -> Option<String> {
         None
     }
+    /// How the user's shell runs psql on this machine: the program, after any variables that it needs.
+    fn local_psql(&self) -> String {
+        "psql".to_owned()
+    }
     /// Where a relay connects to the node: its socket file if this machine has it, else the container's own
     /// address if this host reaches it, else the control address.
     fn relay_dial_target(&self, node: &NodeName) -> impl Future<Output = Result<DialTarget>> + Send;

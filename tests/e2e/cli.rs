@@ -511,6 +511,11 @@ fn check_kept_servers(backend: Backend) {
 
     let labs = env.labs_of(child.id());
     assert_eq!((child.wait().unwrap().code(), labs.len()), (Some(0), 1), "{out}");
+    if backend == Backend::Process {
+        // A downloaded PostgreSQL isn't on the PATH.
+        let (_, command) = &connect_commands(&out)[0];
+        assert_eq!(query_via(&format!("PATH=/nowhere; {command}"), "SELECT 1"), "1");
+    }
     let commands = connect_commands(&out);
     let command_for = |node: &str| &commands.iter().find(|(name, _)| name == node).expect(node).1;
     until("both standbys", || {

@@ -142,11 +142,16 @@ impl MockConfig {
     }
 }
 
-/// The beginning of a pull, and then nothing until the other end closes.
+/// The first 30 of a pull's 90 MB, and then nothing until the other end closes.
 fn stall(mut stream: &UnixStream) -> std::io::Result<()> {
     stream.write_all(
         b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{\"status\":\"Pulling from library/postgres\"}\r\n",
     )?;
+    for step in 1..=300 {
+        let detail = serde_json::json!({"current": step * 100_000, "total": 90_000_000});
+        let message = serde_json::json!({"id": "layer", "status": "Downloading", "progressDetail": detail});
+        stream.write_all(format!("{message}\r\n").as_bytes())?;
+    }
     stream.read(&mut [0]).map(drop)
 }
 

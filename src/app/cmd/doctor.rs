@@ -156,7 +156,7 @@ fn engine_check(required: &Requirements<'_>, engine: &Result<Engine, RuntimeErro
         Err(_) if Engine::is_absent() && required.allows_process_runtime() && has_programs() => DoctorCheck::failed(
             what,
             "none, and none is needed: nodes run as processes".to_owned(),
-            None,
+            docker::how_to_use_podman(),
         ),
         Err(why) => DoctorCheck::from_result(what, Err(why.clone())),
     }
@@ -277,7 +277,7 @@ async fn run_connectivity_checks(
             check_route(
                 "links",
                 links,
-                "a container reached this host: links can be cut",
+                "a container reached this host, so links can be cut",
                 links_via_sidecar,
             ),
         ],
@@ -302,17 +302,19 @@ fn terminal_check() -> DoctorCheck {
     DoctorCheck::passed("terminal", format!("TERM {}, {size}", escape_control_chars(&term)))
 }
 
-const NO_RUNTIME: &str = "no servers can run here yet; recordings need none";
+const NO_RUNTIME: &str = "This machine can't run servers yet, but you can watch recordings.";
 
 /// What `setup::find_runtime` would choose now, as far as is known without pulling or building an image.
 #[derive(Debug)]
 pub struct RuntimePreview {
-    /// The runtime in a few words.
+    /// The runtime, in a sentence.
     pub machine: String,
     /// Why it can't run on the runtime that the user named, or on the preferred one.
     pub problems: Vec<RuntimeError>,
     /// Whether a lab can run here at all, as far as is known.
     pub usable: bool,
+    /// Whether the user has a choice: processes work, and Docker only needs an image.
+    pub offers_docker: bool,
 }
 
 /// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would
@@ -346,14 +348,19 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
         machine,
         problems: Vec::new(),
         usable: true,
+        offers_docker: false,
     };
 
     Ok(match found {
-        Ok(Some(image)) => usable(format!("docker, {}", image.name)),
+        Ok(Some(image)) => usable(format!("Nodes run in Docker ({}).", image.name)),
         Ok(None) => {
             if required.allows_process_runtime() {
-                let preview = preview_process_runtime(&required, None)?;
+                let mut preview = preview_process_runtime(&required, None)?;
                 if preview.usable {
+                    preview.offers_docker = true;
+                    if common.prefers_docker {
+                        preview.machine = describe_missing_image(&required);
+                    }
                     return Ok(preview);
                 }
             }
@@ -364,17 +371,15 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
             machine: NO_RUNTIME.to_owned(),
             problems: vec![why],
             usable: false,
+            offers_docker: false,
         },
     })
 }
 
-/// For an engine without an image, when nothing else works.
 fn describe_missing_image(required: &Requirements<'_>) -> String {
     let choice = required.image_choice();
-    let image = choice
-        .explicit
-        .unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
-    format!("docker (fetches {image} first)")
+    let image = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
+    format!("Nodes run in Docker. The first lab will download {image}.")
 }
 
 /// The preview for local binaries. `docker_error` says why Docker failed, if that was tried first.
@@ -382,8 +387,13 @@ fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<Run
     let local = find_local_programs(required, &paths::xdg_base_dirs()?);
     let usable = local.is_ok();
     let machine = match &local {
-        Ok(LocalPrograms::Installed(found)) => format!("processes, {}", found.dir().display()),
-        Ok(LocalPrograms::Fetchable { client, .. }) => format!("processes ({} fetches PostgreSQL first)", client.name),
+        Ok(LocalPrograms::Installed(found)) => {
+            format!("Nodes run as local processes (PostgreSQL {}).", found.version())
+        }
+        Ok(LocalPrograms::Fetchable { client, .. }) => format!(
+            "Nodes run as local processes, once {} has downloaded PostgreSQL.",
+            client.name
+        ),
         Err(_) => NO_RUNTIME.to_owned(),
     };
 
@@ -402,6 +412,7 @@ fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<Run
         machine,
         problems,
         usable,
+        offers_docker: false,
     })
 }
 
@@ -499,11 +510,11 @@ mod tests {
             postgres: Some(17),
             ..GlobalOptions::default()
         };
-        assert_eq!(describe(open), "docker (fetches an image of PostgreSQL 17 first)");
+        assert!(describe(open).contains("postgres:17"));
         let named = GlobalOptions {
             image: Some("my/pg".into()),
             ..GlobalOptions::default()
         };
-        assert_eq!(describe(named), "docker (fetches my/pg first)");
+        assert!(describe(named).contains("my/pg"));
     }
 }

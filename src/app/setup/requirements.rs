@@ -131,7 +131,7 @@ impl<'a> Requirements<'a> {
 
         let (why, hint) = match wanted.exact {
             Some(exact) => (
-                format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
+                format!("it has PostgreSQL {major}, but --postgres {exact} asks for {exact}"),
                 format!("omit --image, or name an image of PostgreSQL {exact}"),
             ),
             None => (
@@ -164,10 +164,10 @@ fn describe_option_conflict(common: &GlobalOptions) -> Option<String> {
     let text = match common.runtime {
         _ if image && bin_dir => "--image is for containers and --pg-bin for processes: use only one of them",
         RuntimeChoice::Process if image => {
-            "--image is for containers, and --runtime process asks for processes: use only one of them"
+            "--image is for containers, but --runtime process asks for processes: use only one of them"
         }
         RuntimeChoice::Docker if bin_dir => {
-            "--pg-bin is for processes, and --runtime docker asks for containers: use only one of them"
+            "--pg-bin is for processes, but --runtime docker asks for containers: use only one of them"
         }
         _ => return None,
     };

@@ -129,7 +129,7 @@ pub async fn refresh(lab: &Context) -> Result<(NodeName, StoreListing)> {
         return Err(Failure::Other(format!("the archive can't be listed: {why}")));
     }
     Err(Failure::Other(
-        "the archive is read through a server, but none is responding; start one".to_owned(),
+        "can't read the archive because no server is responding; start a server".to_owned(),
     ))
 }
 

@@ -76,12 +76,11 @@ fn cpu_limit_note(has_cpu_limits: bool) -> String {
             CPU_LIMIT_MILLICORES / 10
         )
     } else {
-        "The servers have no limit of their own and share all processors, so more servers don't help much \
-         here."
-            .to_owned()
+        "The servers have no CPU limit and share all processors, so more servers don't help much here.".to_owned()
     };
     format!(
-        "{READERS} clients read. After that, {WRITERS} clients write. {limit} Every write goes to the primary, and every standby repeats it."
+        "{READERS} clients read. After that, {WRITERS} clients write. {limit} Every write goes to the primary, \
+         and every standby replays it."
     )
 }
 

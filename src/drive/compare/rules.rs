@@ -86,14 +86,14 @@ pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_>) -> Resu
     );
     if let Some(first) = bench.standbys.first() {
         comparing.add_note(format!(
-            "Unseen: of 100 writes, how many {first} does not show right after the commit. 1 \
-            down: commits per second while {first} is gone, and the primary knows it."
+            "Unseen: of 100 writes, how many {first} does not show right after the commit. 1 down: commits per \
+             second while {first} is down and the primary has noticed."
         ));
     }
 
     if let Some(peer) = peers.first() {
         comparing.add_note(format!(
-            "Other primaries: no rule, and {} in place of a standby.",
+            "Other primaries: no synchronous rule is set, and {} takes the place of a standby.",
             peer.node
         ));
     }

@@ -156,7 +156,8 @@ async fn run_sql_in_session(
         answer = work => answer?,
         () = end.cancelled() => {
             return Ok(SqlResult {
-                notices: vec![format!("session {session} was closed while this was running: it may still be executed")],
+                notices: vec![format!("session {session} was closed while this statement was running, \
+                     so the statement may still be executed")],
                 session_state: SessionState::Closed,
                 ..SqlResult::default()
             });
@@ -171,7 +172,7 @@ async fn run_sql_in_session(
     match take_session_end(lab, sql, session) {
         Some(ended) => ended,
         None => Err(Failure::Other(format!(
-            "session {session} had just ended, so this was not run"
+            "session {session} had just ended, so this statement was not run"
         ))),
     }
 }

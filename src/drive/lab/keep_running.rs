@@ -48,7 +48,7 @@ pub async fn close_lab_keeping_servers(lab: &Arc<Context>, dir: &Path) -> Result
 
     lab.shutdown.cancel();
     if let Err(why) = cleanup::undo_pending_comparison(lab).await {
-        lines.push(format!("what `compare` had changed could not be undone: {why}"));
+        lines.push(format!("the changes made by `compare` could not be undone: {why}"));
     }
 
     let passfile = write_passfile(lab, dir)?;
@@ -61,7 +61,7 @@ pub async fn close_lab_keeping_servers(lab: &Arc<Context>, dir: &Path) -> Result
         if let Some(command) = lab.runtime.psql_command(name) {
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
-            let command = psql_command_with_passfile(&passfile, address);
+            let command = psql_command_with_passfile(&lab.runtime.local_psql(), &passfile, address);
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         }
     }
@@ -71,11 +71,11 @@ pub async fn close_lab_keeping_servers(lab: &Arc<Context>, dir: &Path) -> Result
     Ok(lines)
 }
 
-fn psql_command_with_passfile(passfile: &Path, address: SocketAddr) -> String {
+fn psql_command_with_passfile(psql: &str, passfile: &Path, address: SocketAddr) -> String {
     let file = shell_quote_if_needed(&passfile.to_string_lossy());
     let host = address.ip();
     let port = address.port();
-    format!("PGPASSFILE={file} psql -h {host} -p {port} -U {CONTROL_ROLE}")
+    format!("PGPASSFILE={file} {psql} -h {host} -p {port} -U {CONTROL_ROLE}")
 }
 
 async fn repoint_standby_without_relay(lab: &Context, name: &NodeName, upstream: &NodeName) -> Result<()> {
@@ -122,7 +122,7 @@ mod tests {
     fn passfile_path_with_a_space_is_quoted() {
         let passfile = Path::new("/Application Support/a.pgpass");
         assert_eq!(
-            psql_command_with_passfile(passfile, SocketAddr::from(([127, 0, 0, 1], 7001))),
+            psql_command_with_passfile("psql", passfile, SocketAddr::from(([127, 0, 0, 1], 7001))),
             "PGPASSFILE='/Application Support/a.pgpass' psql -h 127.0.0.1 -p 7001 -U replab"
         );
     }

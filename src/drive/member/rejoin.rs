@@ -86,7 +86,7 @@ impl RemainingData {
             Self::Changed => {
                 format!("pg_rewind already ran on {node}, so its data has changed")
             }
-            Self::Nothing => format!("no complete database was found in {node} before, and none is there now"),
+            Self::Nothing => format!("{node} had no complete database before, and still doesn't have one"),
         }
     }
 }
@@ -315,7 +315,10 @@ async fn read_stored_state(lab: &Context, node: &NodeName) -> Result<StoredState
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
-            format!("{program} was interrupted and may have changed part of it, so its rows will no longer be read")
+            format!(
+                "{program} was interrupted and may have changed part of the node's data, so its rows will no \
+                 longer be read"
+            )
         }
         (Some(text), None) => {
             return Ok(StoredState {

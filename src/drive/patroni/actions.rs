@@ -182,7 +182,7 @@ async fn wait_until<F: Future<Output = bool>>(effect: &str, has_effect: impl Fn(
 
     let seconds = APPLY_TIMEOUT.as_secs();
     Err(Failure::Other(format!(
-        "Patroni has accepted it, but after {seconds} s {effect}; `why` or ~/patroni.log may say why"
+        "Patroni has accepted the request, but after {seconds} s {effect}; `why` or ~/patroni.log may say why"
     )))
 }
 

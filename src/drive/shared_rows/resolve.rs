@@ -115,7 +115,8 @@ impl Repair<'_> {
         if comparison.result.drained != [true; 2] {
             let [a, b] = nodes;
             return Err(Failure::Other(format!(
-                "writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` skips it; then run `resolve` again"
+                "writes between {a} and {b} have not all arrived. If either server can't apply a change, `skip` \
+                 skips it; then run `resolve` again"
             )));
         }
 
@@ -228,7 +229,8 @@ impl Repair<'_> {
             .map(|(session, text)| self.run_and_show(session, text));
         session::all_or_first_error(restoring).await.map_err(|why| {
             Failure::Other(format!(
-                "rows of {} were removed and could not be put back: {why}. The steps show them",
+                "rows of {} were removed and could not be put back: {why}. The rows are listed in this command's \
+                 steps",
                 items.name
             ))
         })?;

@@ -195,7 +195,7 @@ impl Ddl<'_> {
                 Ok("committed") => committed.push(node),
                 Ok("aborted") => aborted.push(node),
                 _ => unknown.push(format!(
-                    "whether {node} has it is unknown until `sql {node} {status}` answers"
+                    "the outcome on {node} is unknown; check it with `sql {node} {status}`"
                 )),
             }
         }
@@ -232,7 +232,7 @@ impl Ddl<'_> {
         };
 
         Err(Failure::Other(format!(
-            "{why}. {}. Where it is missing, run {repair}{advice}",
+            "{why}. {}. Where the change is missing, run {repair}{advice}",
             joined(states, "; ")
         )))
     }
@@ -341,8 +341,8 @@ async fn publish_and_check(
 
 async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
     let why = if table.restricts_owner {
-        "row security is forced on its owner, so PostgreSQL wouldn't apply any changes to it. Give it an owner with \
-         BYPASSRLS"
+        "row security is forced on the table's owner, so PostgreSQL wouldn't apply any changes. Give the table \
+         an owner with BYPASSRLS"
             .to_owned()
     } else if let Some(column) = table
         .columns
@@ -356,7 +356,10 @@ async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
     } else {
         match session.query(&ddl::check_replica_identity(table)).await {
             Err(failure @ (Failure::BrokenStandby(_) | Failure::Control(_) | Failure::Other(_))) => {
-                format!("{failure}. It needs a primary key that isn't deferrable, or another usable REPLICA IDENTITY")
+                format!(
+                    "{failure}. The table needs a primary key that isn't deferrable, or another usable REPLICA \
+                     IDENTITY"
+                )
             }
             checked => return checked.map(drop),
         }

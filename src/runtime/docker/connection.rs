@@ -4,16 +4,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::SystemInfo;
+use bollard::models::{ContainerCreateBody, SystemInfo};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
+use tokio::sync::OnceCell;
 
 use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, error_with_hint};
 use super::host::{self, DEFAULT_SOCKET, EngineHost};
-use super::network;
 use super::ssh::SshForward;
+use super::{network, podman};
 use crate::{Result, RuntimeError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// systemd starts Podman's service only when the first request arrives.
+const PODMAN_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for the answer to an ordinary request; streams may take longer.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const MIN_API_VERSION: (usize, usize) = (1, 41);
@@ -26,6 +30,8 @@ pub struct Engine {
     host: EngineHost,
     /// Its socket on this machine; empty if it has none.
     socket: PathBuf,
+    /// Whether it is Ubuntu's Docker snap, once the engine has been asked.
+    is_snap: Arc<OnceCell<bool>>,
     _forward: Option<Arc<SshForward>>,
 }
 
@@ -76,15 +82,9 @@ impl Engine {
             EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
 
-        let docker = build_client(&host, &socket, API_DEFAULT_VERSION)?;
-        let negotiated = tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await;
-        let restart_hint = match host {
-            EngineHost::Socket(_) => RESTART_HINT,
-            EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine listens there",
-        };
-        let docker = negotiated
-            .map_err(|_| error_with_hint(OPERATION, format!("{host} doesn't answer"), restart_hint))?
-            .map_err(|err| connect_error(&host, &err))?;
+        let docker = negotiate_version(&host, &socket)
+            .await
+            .map_err(|error| podman::improve_hint(error, &socket))?;
 
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
@@ -99,8 +99,32 @@ impl Engine {
             docker,
             host,
             socket,
+            is_snap: Arc::default(),
             _forward: forward,
         })
+    }
+
+    /// Creates a container, and returns its id or the engine's error.
+    pub(super) async fn create_container(
+        &self,
+        name: Option<&str>,
+        mut body: ContainerCreateBody,
+    ) -> std::result::Result<String, bollard::errors::Error> {
+        // With `no-new-privileges`, AppArmor refuses to start a container's first program (snapd bug 1908448).
+        if self.is_snap().await
+            && let Some(host_config) = &mut body.host_config
+        {
+            host_config.security_opt = None;
+        }
+
+        let options = name.map(|name| CreateContainerOptionsBuilder::new().name(name).build());
+        Ok(self.docker.create_container(options, body).await?.id)
+    }
+
+    async fn is_snap(&self) -> bool {
+        let has_snap_dir = |info: SystemInfo| info.docker_root_dir.is_some_and(|dir| dir.starts_with("/var/snap/"));
+        let ask = async || self.docker.info().await.map(has_snap_dir);
+        matches!(self.is_snap.get_or_try_init(ask).await, Ok(true))
     }
 
     /// A new connection that shares nothing with the existing ones, for the calling thread.
@@ -151,12 +175,34 @@ impl Engine {
     /// Why containers can't be limited to a share of the processors, and what helps, if that is known beforehand.
     pub async fn cpu_limit_problem_and_hint(&self) -> Option<(&'static str, &'static str)> {
         let podman = podman_version(&self.docker).await;
-        cpu_limit_problem_and_hint(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
+        let mut info = self.docker.info().await.unwrap_or_default();
+        if podman.is_some() {
+            podman::correct_quota_support(&mut info, &self.socket, Path::new("/sys/fs/cgroup"));
+        }
+        cpu_limit_problem_and_hint(&info, podman.as_deref())
     }
 
     pub(super) fn client_with_timeout(&self, limit: Duration) -> Docker {
         self.docker.clone().with_timeout(limit)
     }
+}
+
+async fn negotiate_version(host: &EngineHost, socket: &Path) -> Result<Docker> {
+    let timeout = if podman::owns_socket(socket) {
+        PODMAN_CONNECT_TIMEOUT
+    } else {
+        CONNECT_TIMEOUT
+    };
+    let restart_hint = match host {
+        EngineHost::Socket(_) => RESTART_HINT,
+        EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine is listening there",
+    };
+
+    let docker = build_client(host, socket, API_DEFAULT_VERSION)?;
+    tokio::time::timeout(timeout, docker.negotiate_version())
+        .await
+        .map_err(|_| error_with_hint(OPERATION, format!("{host} isn't responding"), restart_hint))?
+        .map_err(|err| connect_error(host, &err))
 }
 
 /// Creates a client for this engine. As with `docker`, a TCP connection uses TLS only if there are certificates.
@@ -224,7 +270,7 @@ fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeErro
             let hint = if engine_error.why.contains("certificate") || engine_error.why.contains("alert") {
                 "check that the certificates in DOCKER_CERT_PATH belong to this engine, and that DOCKER_HOST uses the name in the engine's certificate"
             } else {
-                "check that an engine listens there; if it needs certificates, set DOCKER_TLS_VERIFY=1"
+                "check that an engine is listening there; if it needs certificates, set DOCKER_TLS_VERIFY=1"
             };
             error_with_hint(OPERATION, format!("{host}: {}", engine_error.why), hint)
         }
@@ -268,7 +314,7 @@ fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option
         ));
     }
 
-    let hint = "an engine without root needs the cpu controller: see \"Limiting resources\" in Docker's manual of the rootless mode";
+    let hint = "a rootless engine needs the cpu controller: see \"Limiting resources\" in Docker's rootless mode guide";
     (info.cpu_cfs_quota == Some(false)).then_some(("it has no cpu controller", hint))
 }
 
@@ -283,7 +329,9 @@ pub(super) async fn podman_version(docker: &Docker) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::confine;
     use super::super::failure::START_HINT;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
 
     #[test]
@@ -325,6 +373,37 @@ mod tests {
                 can,
                 "{quota:?} {podman:?}"
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_snap_gets_containers_without_no_new_privileges() {
+        for (root, has_option) in [
+            ("/var/lib/docker", true),
+            ("/var/snap/docker/common/var-lib-docker", false),
+        ] {
+            let scripted = ScriptedEngine::new(vec![
+                (
+                    "GET",
+                    "/info",
+                    200,
+                    format!(r#"{{"DockerRootDir":"{root}"}}"#).into_bytes(),
+                ),
+                ("POST", "/create", 201, br#"{"Id":"c1","Warnings":[]}"#.to_vec()),
+            ]);
+            let engine = Engine {
+                docker: scripted.docker.clone(),
+                host: EngineHost::Socket(PathBuf::new()),
+                socket: PathBuf::new(),
+                is_snap: Arc::default(),
+                _forward: None,
+            };
+
+            let body = confine::networked_container_body("image", &[], &[], "network".into(), None);
+            engine.create_container(None, body).await.expect("an id");
+            let request = scripted.received_requests().concat();
+            assert_eq!(request.contains("no-new-privileges"), has_option, "{request}");
+            assert!(request.contains(r#""CapDrop":["ALL"]"#), "{request}");
         }
     }
 

@@ -10,8 +10,7 @@ use bollard::models::{
     ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, ContainerUpdateBody,
 };
 use bollard::query_parameters::{
-    CreateContainerOptions, CreateContainerOptionsBuilder, KillContainerOptionsBuilder, RemoveContainerOptionsBuilder,
-    WaitContainerOptionsBuilder,
+    KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, WaitContainerOptionsBuilder,
 };
 use futures_util::StreamExt as _;
 use replab_pg::polling::Polling;
@@ -19,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-use super::connection::podman_version;
+use super::connection::{Engine, podman_version};
 use super::failure::{
     Cause as _, ErrorContext as _, engine_error_message, is_refusal, none_if_not_found, runtime_error, timeout_error,
 };
@@ -36,6 +35,8 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// CPU quota period in microseconds. It is short, so that a throttled container doesn't wait long.
 const CPU_PERIOD: i64 = 10_000;
+/// A quota of more processors than a lab's server can use.
+const AMPLE_CPU_QUOTA: i64 = 256 * CPU_PERIOD;
 
 /// A container during one operation.
 #[derive(Clone, Debug)]
@@ -57,12 +58,9 @@ impl Container {
     }
 
     /// Creates a container without a name.
-    pub(super) async fn create(docker: &Docker, body: ContainerCreateBody, operation: &str) -> Result<Self> {
-        let created = docker
-            .create_container(None::<CreateContainerOptions>, body)
-            .await
-            .failed(operation)?;
-        Ok(Self::new(docker, &created.id, operation))
+    pub(super) async fn create(engine: &Engine, body: ContainerCreateBody, operation: &str) -> Result<Self> {
+        let id = engine.create_container(None, body).await.failed(operation)?;
+        Ok(Self::new(&engine.docker, &id, operation))
     }
 
     pub(super) async fn start(&self) -> Result<()> {
@@ -168,7 +166,16 @@ impl Container {
     /// Limits the container to this share of one processor, in thousandths; None removes the limit. False if it isn't
     /// set: without a cpu controller some engines refuse, and others report success but change nothing.
     pub(super) async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
-        let quota = millicores.map_or(-1, |share| CPU_PERIOD * i64::from(share) / 1_000);
+        if let Some(share) = millicores {
+            return self.try_set_cpu_quota(CPU_PERIOD * i64::from(share) / 1_000).await;
+        }
+
+        // Under systemd, Podman leaves the last quota on the container's parent cgroup when it is given -1.
+        self.try_set_cpu_quota(AMPLE_CPU_QUOTA).await?;
+        self.try_set_cpu_quota(-1).await
+    }
+
+    async fn try_set_cpu_quota(&self, quota: i64) -> Result<bool> {
         let limits = ContainerUpdateBody {
             cpu_period: Some(CPU_PERIOD),
             cpu_quota: Some(quota),
@@ -252,14 +259,14 @@ impl Container {
 /// Creates a container with a name, and returns its id or the engine's error. An engine finishes the request even if
 /// the caller has been cancelled, so `tasks` tracks it: a cleanup must wait for it first.
 pub(super) fn spawn_create_container(
-    docker: &Docker,
+    engine: &Engine,
     tasks: &TaskTracker,
     name: &str,
     body: ContainerCreateBody,
 ) -> JoinHandle<std::result::Result<String, Error>> {
-    let docker = docker.clone();
-    let options = CreateContainerOptionsBuilder::new().name(name).build();
-    tasks.spawn(async move { Ok(docker.create_container(Some(options), body).await?.id) })
+    let engine = engine.clone();
+    let name = name.to_owned();
+    tasks.spawn(async move { engine.create_container(Some(&name), body).await })
 }
 
 #[cfg(test)]
@@ -299,6 +306,19 @@ mod tests {
                 "{status} {quota}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn cpu_limit_is_raised_before_it_is_removed() {
+        let engine = ScriptedEngine::new(vec![
+            ("POST", "/update", 200, br#"{"Warnings":[]}"#.to_vec()),
+            ("GET", "/json", 200, br#"{"HostConfig":{"CpuQuota":-1}}"#.to_vec()),
+        ]);
+        assert!(engine.container().try_limit_cpu(None).await.expect("an answer"));
+
+        let quota_of = |body: String| serde_json::from_str::<serde_json::Value>(&body).ok()?["CpuQuota"].as_i64();
+        let quotas: Vec<i64> = engine.received_requests().into_iter().filter_map(quota_of).collect();
+        assert_eq!(quotas, [super::AMPLE_CPU_QUOTA, -1]);
     }
 
     #[tokio::test]

@@ -33,7 +33,8 @@ const ENDPOINTS_HINT: &str = if cfg!(target_os = "macos") {
     sometimes does: only a restart of the engine helps (sudo systemctl restart docker), then run replab clean"
 };
 
-pub(super) const PORT_HINT: &str = "stop what listens on that port, or destroy this node and add it again";
+pub(super) const PORT_HINT: &str =
+    "stop the program that is listening on that port, or destroy this node and add it again";
 
 pub(super) fn runtime_error(operation: impl Into<String>, why: impl AsRef<str>) -> RuntimeError {
     RuntimeError::new(operation, escape_control_chars(why.as_ref()))
@@ -95,7 +96,7 @@ pub(super) fn engine_error_message(err: &Error) -> String {
     match err {
         Error::DockerResponseServerError { message, .. } => message.trim().to_owned(),
         Error::DockerStreamError { error } => error.trim().to_owned(),
-        Error::RequestTimeoutError => "the engine doesn't answer in time".to_owned(),
+        Error::RequestTimeoutError => "the engine didn't respond in time".to_owned(),
         Error::SocketNotFoundError(path) => format!("there is no socket {path}"),
         Error::IOError { .. } | Error::HyperResponseError { .. } | Error::HyperLegacyError { .. } => {
             connection_error(err)
@@ -117,7 +118,7 @@ fn hint_for_error(error_text: &str) -> Option<String> {
     let table = [
         (
             "Permission denied",
-            "let your user use the engine: sudo usermod -aG docker $USER, then log in again",
+            "give your user access to the engine: sudo usermod -aG docker $USER, then log in again",
         ),
         ("Connection refused", START_HINT),
         ("address already in use", PORT_HINT),
@@ -128,7 +129,7 @@ fn hint_for_error(error_text: &str) -> Option<String> {
         ),
         (
             "is already in use by container",
-            "remove what an earlier lab left: replab clean",
+            "remove what an earlier lab left behind: replab clean",
         ),
         ("has active endpoints", ENDPOINTS_HINT),
     ];

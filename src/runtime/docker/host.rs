@@ -96,7 +96,8 @@ fn resolve_engine_host(
 fn reject_unverified_tls(host: EngineHost, skips_tls_verify: bool, setting_name: &str) -> Result<EngineHost> {
     if skips_tls_verify && matches!(host, EngineHost::Tcp(..)) {
         let why = format!(
-            "{setting_name} asks for TLS without a check of the engine's certificate, and replab always checks it"
+            "{setting_name} asks for TLS without certificate verification, but replab always verifies the \
+             engine's certificate"
         );
         return Err(error_with_hint(OPERATION, why, TLS_VERIFY_HINT));
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bollard::Docker;
 use bollard::models::{ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
@@ -78,13 +77,13 @@ pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<
     for name in choice.candidate_image_names() {
         let found = engine.docker.inspect_image(&name).await;
         if let Some(found) = none_if_not_found(found, &format!("look for image {name}"))? {
-            return validate_postgres_image(&engine.docker, name, found).await.map(Some);
+            return validate_postgres_image(engine, name, found).await.map(Some);
         }
     }
     Ok(None)
 }
 
-async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
+async fn validate_postgres_image(engine: &Engine, name: String, found: ImageInspect) -> Result<Image> {
     let what = format!("use image {name}");
     let id = found
         .id
@@ -99,7 +98,7 @@ async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInsp
 
     let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
-        None => query_postgres_major(docker, &id, &volumes, &what).await?,
+        None => query_postgres_major(engine, &id, &volumes, &what).await?,
     };
     let warning = versions::check_major_with_warning(major)
         .map_err(|why| error_with_hint(&what, why, "choose another version: --postgres 18"))?;
@@ -115,7 +114,7 @@ async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInsp
 
 /// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the
 /// container's owner.
-async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], operation: &str) -> Result<u32> {
+async fn query_postgres_major(engine: &Engine, image: &str, volumes: &[String], operation: &str) -> Result<u32> {
     let body = confine::offline_container_body(
         image,
         volumes,
@@ -128,7 +127,7 @@ async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], 
         ..body
     };
 
-    let container = Container::create(docker, body, operation).await?;
+    let container = Container::create(engine, body, operation).await?;
     let output = run_and_capture_output(&container).await;
     container.remove().await?;
     let output = output?;

@@ -12,8 +12,7 @@ use tokio::time::timeout;
 use super::connection::Engine;
 use super::failure::{self, error_with_hint};
 use super::image::{Image, ImageChoice, find_image};
-use super::text::escape_control_chars;
-use crate::{ProgressSender, Result};
+use crate::Result;
 
 /// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken
 /// layer it waits for up to 20 s.
@@ -21,17 +20,23 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The same once every layer is downloaded: some engines are silent while they unpack.
 const UNPACK_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Pulls the image and then looks for it even after an error: some engines end successful pulls with one.
-pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSender) -> Result<Image> {
+/// How far a pull has got.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PullProgress {
+    pub downloaded_bytes: u64,
+    /// It may grow, because the engine reports a layer's size only when its download begins.
+    pub total_bytes: u64,
+    /// Whether every layer has been downloaded.
+    pub is_unpacking: bool,
+}
+
+/// Pulls the image and then looks for it even after an error: some engines end successful pulls with one. `report` is
+/// called many times a second.
+pub async fn pull(engine: &Engine, choice: &ImageChoice, report: impl FnMut(PullProgress)) -> Result<Image> {
     let name = choice.registry_image_name();
     let (repo, tag) = split_repository_and_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
     let messages = engine.docker.create_image(Some(options), None, None);
-
-    let report = |line: &str| {
-        // The pull continues even if the progress receiver is gone.
-        let _ = progress.send(format!("pulling {name}: {line}"));
-    };
     let pulled = forward_pull_progress(messages, report).await;
 
     if let Some(image) = find_image(engine, choice).await? {
@@ -45,10 +50,10 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSend
     })
 }
 
-/// Reads the engine's messages to the end and forwards progress lines. An error is the reason for a failed pull.
+/// Reads the engine's messages to the end and reports the progress. An error is the reason for a failed pull.
 async fn forward_pull_progress(
     messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
-    mut report: impl FnMut(&str),
+    mut report: impl FnMut(PullProgress),
 ) -> std::result::Result<(), String> {
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
@@ -63,9 +68,8 @@ async fn forward_pull_progress(
             Ok(None) => return Ok(()),
             Ok(Some(Err(err))) => return Err(failure::engine_error_message(&err)),
             Ok(Some(Ok(info))) => {
-                if let Some(line) = layers.update_progress_line(info) {
-                    report(&line);
-                }
+                layers.record(info);
+                report(layers.progress());
             }
         }
     }
@@ -83,11 +87,9 @@ fn pull_failure_hint(image_name: &str, why: &str) -> String {
         } else {
             ""
         };
-        format!("{check}`docker login`, then `docker pull {image_name}`: that uses your log-in")
+        format!("{check}run `docker login`, then `docker pull {image_name}`, which uses your account")
     } else {
-        format!(
-            "`docker pull {image_name}` where a registry can be reached, or name an image that is here (replab image list)"
-        )
+        format!("check your network and try `docker pull {image_name}`, or use a local image (replab image list)")
     }
 }
 
@@ -101,61 +103,57 @@ fn split_repository_and_tag(name: &str) -> (&str, &str) {
     }
 }
 
-#[derive(Clone, PartialEq)]
+#[derive(Default)]
 struct Layer {
     status: String,
-    /// In bytes; 0 if the engine doesn't report it.
-    current: i64,
-    total: i64,
+    downloaded_bytes: u64,
+    /// 0 if the engine hasn't reported it.
+    total_bytes: u64,
+}
+
+impl Layer {
+    fn is_downloaded(&self) -> bool {
+        ["Download complete", "Extracting", "Pull complete", "Already exists"].contains(&self.status.as_str())
+    }
 }
 
 #[derive(Default)]
 struct Layers(HashMap<String, Layer>);
 
 impl Layers {
-    /// Records the message, and returns a progress line if it is new.
-    fn update_progress_line(&mut self, info: CreateImageInfo) -> Option<String> {
-        let id = info.id.unwrap_or_default();
-        let status = info.status?;
-        let detail = info.progress_detail.unwrap_or_default();
-        let layer = Layer {
-            status: status.clone(),
-            current: detail.current.unwrap_or(0),
-            total: detail.total.unwrap_or(0),
-        };
+    fn record(&mut self, info: CreateImageInfo) {
+        let Some(status) = info.status else { return };
+        let layer = self.0.entry(info.id.unwrap_or_default()).or_default();
+        layer.status = status;
 
-        let previous = self.0.insert(id, layer.clone());
-        if previous == Some(layer) || status == "Waiting" {
-            return None;
+        // While a layer is extracted, the same fields count that work from zero again.
+        if layer.status == "Downloading" {
+            let detail = info.progress_detail.unwrap_or_default();
+            let bytes = |count: Option<i64>| u64::try_from(count.unwrap_or(0)).unwrap_or(0);
+            layer.downloaded_bytes = bytes(detail.current);
+            layer.total_bytes = bytes(detail.total).max(layer.downloaded_bytes);
+        } else if layer.is_downloaded() {
+            layer.downloaded_bytes = layer.total_bytes;
         }
+    }
 
-        let downloading = || self.0.values().filter(|layer| layer.status == "Downloading");
-        let total_bytes: i64 = downloading().map(|layer| layer.total).sum();
-        if total_bytes == 0 {
-            return Some(escape_control_chars(&status));
+    fn progress(&self) -> PullProgress {
+        PullProgress {
+            downloaded_bytes: self.0.values().map(|layer| layer.downloaded_bytes).sum(),
+            total_bytes: self.0.values().map(|layer| layer.total_bytes).sum(),
+            is_unpacking: self.are_downloaded(),
         }
-
-        let current_bytes: i64 = downloading().map(|layer| layer.current).sum();
-        Some(format!(
-            "{} of {} MB",
-            current_bytes / 1_000_000,
-            total_bytes / 1_000_000
-        ))
     }
 
     /// Whether all layers are downloaded, and only have to be unpacked.
     fn are_downloaded(&self) -> bool {
-        let is_loaded = |layer: &Layer| {
-            ["Download complete", "Extracting", "Pull complete", "Already exists"].contains(&layer.status.as_str())
-        };
-
         // The first message has the repository and the last ones the digest; they are not layers.
         let mut layers = self
             .0
             .values()
             .filter(|layer| !layer.status.starts_with("Pulling from") && !layer.status.contains(':'))
             .peekable();
-        layers.peek().is_some() && layers.all(is_loaded)
+        layers.peek().is_some() && layers.all(Layer::is_downloaded)
     }
 }
 
@@ -181,13 +179,13 @@ mod tests {
     /// Lines of an engine, each after so many seconds of silence.
     async fn follow_lines(
         lines: &[(u64, &'static str, &'static str)],
-    ) -> (std::result::Result<(), String>, Vec<String>) {
+    ) -> (std::result::Result<(), String>, Vec<PullProgress>) {
         let messages = stream::iter(lines.to_vec()).then(async |(silence, id, status)| {
             tokio::time::sleep(Duration::from_secs(silence)).await;
             Ok(info(id, status, 1_000_000))
         });
         let mut reported = Vec::new();
-        let ended = forward_pull_progress(messages, |line| reported.push(line.to_owned())).await;
+        let ended = forward_pull_progress(messages, |progress| reported.push(progress)).await;
         (ended, reported)
     }
 
@@ -202,11 +200,7 @@ mod tests {
             (250, "a", "Pull complete"),
         ];
         let (ended, reported) = follow_lines(&good).await;
-        assert_eq!(
-            (ended, reported.len()),
-            (Ok(()), 5),
-            "repeated lines are reported once: {reported:?}"
-        );
+        assert_eq!((ended, reported.len()), (Ok(()), good.len()));
         let (ended, _) = follow_lines(&[(70, "18", "Pulling from library/postgres")]).await;
         assert_eq!(ended, Err("the engine sent no progress for 60 s".to_owned()));
         let (ended, _) = follow_lines(&[
@@ -242,21 +236,23 @@ mod tests {
     }
 
     #[test]
-    fn progress_sums_all_layers() {
+    fn finished_layers_stay_in_the_total() {
         let mut layers = Layers::default();
-        assert_eq!(
-            layers
-                .update_progress_line(info("a", "Downloading", 2_000_000))
-                .as_deref(),
-            Some("2 of 9 MB")
-        );
-
-        assert_eq!(
-            layers
-                .update_progress_line(info("b", "Downloading", 2_000_000))
-                .as_deref(),
-            Some("4 of 18 MB")
-        );
-        assert_eq!(layers.update_progress_line(info("b", "Downloading", 2_000_000)), None);
+        for (id, status, downloaded_mb, total_mb, is_unpacking) in [
+            ("a", "Downloading", 2, 9, false),
+            ("b", "Waiting", 2, 9, false),
+            ("a", "Download complete", 9, 9, false),
+            ("b", "Downloading", 11, 18, false),
+            ("a", "Extracting", 11, 18, false),
+            ("b", "Download complete", 18, 18, true),
+        ] {
+            layers.record(info(id, status, 2_000_000));
+            let expected = PullProgress {
+                downloaded_bytes: downloaded_mb * 1_000_000,
+                total_bytes: total_mb * 1_000_000,
+                is_unpacking,
+            };
+            assert_eq!(layers.progress(), expected, "{id}: {status}");
+        }
     }
 }

@@ -119,10 +119,7 @@ impl DockerRuntime {
             ..body
         };
 
-        Ok((
-            Container::create(&self.engine.docker, body, OPERATION).await?,
-            listeners,
-        ))
+        Ok((Container::create(&self.engine, body, OPERATION).await?, listeners))
     }
 }
 
@@ -264,8 +261,8 @@ impl LabNetwork {
 
 pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
     let why = format!(
-        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on another \
-         machine, or replab is running in a container"
+        "containers are running, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on \
+         another machine, or replab is running in a container"
     );
     error_with_hint(
         "reach a container's port",

@@ -209,7 +209,7 @@ impl Supervisor {
         // The last part of the name has a hyphen, which no node's name has.
         let name = format!("replab-{}-relay-helper", self.owner.lab);
         let request = |program: &RelayProgram| {
-            spawn_create_container(docker, &self.tasks, &name, self.container_create_body(program))
+            spawn_create_container(&self.engine, &self.tasks, &name, self.container_create_body(program))
         };
         let is_own =
             |labels: &labels::Labels| labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str());

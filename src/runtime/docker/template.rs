@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::ContainerConfig;
-use bollard::query_parameters::{CommitContainerOptionsBuilder, CreateContainerOptionsBuilder};
+use bollard::query_parameters::CommitContainerOptionsBuilder;
 use replab_pg::versions::parse_version;
 use tokio_util::sync::CancellationToken;
 
@@ -91,13 +91,12 @@ impl TemplateBuilder {
     async fn build_unless_already_building(self) -> Result<Option<TemplateImage>> {
         let docker = &self.engine.docker;
         let name = format!("replab-template-{}", self.hash);
-        let options = CreateContainerOptionsBuilder::new().name(&name).build();
         let body = confine::offline_container_body(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
-        let id = match docker.create_container(Some(options), body).await {
+        let id = match self.engine.create_container(Some(&name), body).await {
             Err(err) if failure::http_status(&err) == Some(409) => {
                 return self.wait_for_other_builder(&name).await.map(|()| None);
             }
-            built => built.failed(OPERATION)?.id,
+            built => built.failed(OPERATION)?,
         };
 
         let container = Container::new(docker, &id, OPERATION);

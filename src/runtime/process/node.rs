@@ -180,7 +180,7 @@ impl ProcessNode {
         if !self.with_data_dir("clean up after an earlier server", clear).await? {
             return Err(runtime_error(
                 format!("start {}", self.name),
-                "processes of an earlier server are still there",
+                "processes from an earlier server are still running",
             ));
         }
 
@@ -252,7 +252,10 @@ impl ProcessNode {
             return Ok(());
         }
 
-        let why = format!("not stopped after {} s (it may still be stopping)", limit.as_secs_f32());
+        let why = format!(
+            "did not stop within {} s (it may still be stopping)",
+            limit.as_secs_f32()
+        );
         Err(runtime_error(what, why).with_hint(format!("kill {}", self.name)))
     }
 

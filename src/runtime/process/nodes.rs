@@ -3,11 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use replab_model::NodeName;
+use replab_model::vocabulary::text::shell_quote_if_needed;
 use replab_relay::{DialTarget, ListenAddress, RelaySite};
 use tokio::sync::mpsc;
 
 use super::directories::{NodeDirs, store_dir};
-use super::{ProcessRuntime, runtime_error};
+use super::{ProcessRuntime, library_path_env, runtime_error};
 use crate::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, lock_ignoring_poison};
 
 impl Nodes for ProcessRuntime {
@@ -23,6 +24,16 @@ impl Nodes for ProcessRuntime {
 
     async fn control_address(&self, node: &NodeName) -> Result<SocketAddr> {
         Ok(self.node(node)?.address())
+    }
+
+    /// A PostgreSQL that replab has downloaded isn't on the user's `PATH`.
+    fn local_psql(&self) -> String {
+        let dir = self.machine.programs.dir();
+        let mut command = String::new();
+        for (name, value) in library_path_env(dir) {
+            command += &format!("{name}={} ", shell_quote_if_needed(&value.to_string_lossy()));
+        }
+        command + &shell_quote_if_needed(&dir.join("psql").to_string_lossy())
     }
 
     async fn relay_dial_target(&self, node: &NodeName) -> Result<DialTarget> {

@@ -49,7 +49,10 @@ pub async fn run(machine: &Machine, program: &str, args: &[&str], dir: &Path, li
         let output = output_to_safe_text(&kept);
         return Err(runtime_error(
             what,
-            format!("not done after {} s; it was killed. {output}", limit.as_secs_f32()),
+            format!(
+                "did not finish within {} s, and was killed. {output}",
+                limit.as_secs_f32()
+            ),
         ));
     };
 

@@ -105,7 +105,7 @@ impl ProcessRuntime {
         if nodes.contains_key(name) {
             return Err(runtime_error(
                 format!("create {name}"),
-                "there is a node of that name already",
+                "a node with that name already exists",
             ));
         }
 

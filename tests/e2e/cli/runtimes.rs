@@ -44,7 +44,7 @@ fn missing_image_is_pulled_or_built() {
     let bash = env.path().join("bash");
     let path = format!("{}:{}", env.path().display(), std::env::var("PATH").unwrap());
     for (pulls, text) in [
-        (true, &["pulling it", "pulling postgres:18: Pull complete"][..]),
+        (true, &["pulling it"][..]),
         (
             false,
             &[
@@ -75,7 +75,7 @@ fn missing_image_is_pulled_or_built() {
     }
 }
 
-/// A stalled pull is abandoned, with its progress and the reason.
+/// A stalled pull is abandoned, with the reason. Its progress stays out of a log.
 #[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn stalled_pull_is_abandoned() {
@@ -93,10 +93,10 @@ fn stalled_pull_is_abandoned() {
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
     let text = [
         "the image registry.example/none:18 isn't here: pulling it",
-        "pulling registry.example/none:18: Pulling from library/postgres",
         "the engine sent no progress for 60 s",
     ];
     in_order(&out.err, &text);
+    assert!(out.err.lines().count() < 10, "{}", out.err);
 }
 
 /// An engine older than the minimum supported version is rejected; the minimum itself is accepted.

@@ -4,7 +4,6 @@ use replab_model::NodeName;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_runtime::docker::{self, ImageChoice};
 use replab_runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
-use tokio::sync::mpsc;
 
 use super::reconnect::behind_proxy;
 use super::{Lab, assert_confined, name, query};
@@ -83,10 +82,7 @@ async fn unreachable_registry_is_reported() {
         explicit: Some("127.0.0.1:1/nothing".into()),
         major: 17,
     };
-    let (progress, _phases) = mpsc::unbounded_channel();
-    let err = docker::pull(&engine, &choice, &progress)
-        .await
-        .expect_err("no registry");
+    let err = docker::pull(&engine, &choice, |_| {}).await.expect_err("no registry");
     assert!(err.why.contains("refused") && err.hint.is_some(), "{err}");
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
 }

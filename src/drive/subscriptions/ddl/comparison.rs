@@ -128,7 +128,8 @@ impl Attempt {
             for Table { name, oid, filters, .. } in before.published_tables() {
                 if locked.get(oid) == Some(&true) {
                     return Err(format!(
-                        "the statement changes rows of {name}, and these are replicated anyway. Run it on one server: `sql {node} ...`"
+                        "the statement changes rows of {name}, and row changes are replicated anyway. Run it on \
+                         one server: `sql {node} ...`"
                     ));
                 }
 
@@ -313,7 +314,8 @@ impl Attempt {
         let differs = format!("the rows of {name} differ between {node} and {}", other.node);
         if let Some((_, Column { name: column, .. })) = filled.find(|(_, column)| !is_constant(column)) {
             return Err(format!(
-                "{differs}, so the values that each would put into {column} can't be compared. `diff` shows the rows, and `resolve` repairs them"
+                "{differs}, so the values that each server would put into {column} can't be compared. `diff` \
+                 shows the rows, and `resolve` repairs them"
             ));
         }
 
