@@ -164,7 +164,7 @@ async fn login(bench: &mut Bench, image: &str) -> Run<()> {
         tab.open(&classes[side].url());
         let began = Instant::now();
         tab.submit_login(name, &password_of(name));
-        tab.until_text(["student@", "Sandbox"][side]);
+        tab.until_text(["student@", "Open the sandbox"][side]);
         Ok(ms(began))
     };
     let [bare, ours] = bench.alternate::<2>(rounds, log_in).await?;

@@ -17,7 +17,6 @@ use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
 use replab_drive::Context;
-use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
 use replab_model::{LabStage, POSTGRES};
@@ -27,7 +26,6 @@ use replab_report::Report;
 use replab_runtime::AnyRuntime;
 use replab_scenario::{Edition, LoadError};
 use replab_ui::input::keys::{self, QuitMode};
-use replab_ui::start_menu::MenuTarget;
 use session::LabSession;
 use setup::RuntimeInfo;
 use share::Classroom;
@@ -35,7 +33,7 @@ use signals::ShutdownSignal;
 use terminal::tty;
 use tokio_util::task::TaskTracker;
 
-use crate::cli::{CleanArgs, Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UpArgs, UsageError, exit};
+use crate::cli::{Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UpArgs, UsageError, exit};
 
 pub mod cmd;
 mod examiner;
@@ -57,6 +55,7 @@ mod share;
 pub mod signals;
 mod socket;
 mod socket_client;
+mod start_screen;
 mod terminal;
 
 pub use socket::Reply;
@@ -136,7 +135,7 @@ async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
     let command = match cli.command {
         Some(command) => command,
-        None if is_interactive_terminal() => return run_start_screen(common, &Classroom::default()).await,
+        None if is_interactive_terminal() => return start_screen::run(common, &Classroom::default()).await,
         None => {
             let first_lesson = LabSpec::lesson(common, &common.open_course()?.lessons[0].source)?;
             return open_lab_then_start_screen(common, first_lesson, &RunMode::from_args(common, true)).await;
@@ -255,8 +254,8 @@ async fn run(cli: Cli) -> Result<u8> {
     }
 }
 
-/// `replab up`.
-async fn open_sandbox(common: &GlobalOptions, args: UpArgs) -> Result<u8> {
+/// The cluster that `replab up` starts with these arguments.
+fn sandbox_topology(args: &UpArgs) -> Result<Topology> {
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), args.standbys_each.into()),
         None if args.patroni => Topology::under_patroni(PatroniPlan {
@@ -265,7 +264,12 @@ async fn open_sandbox(common: &GlobalOptions, args: UpArgs) -> Result<u8> {
         }),
         None => resolve_topology(args.topology.as_deref(), args.standbys)?,
     };
-    let spec = LabSpec::sandbox(apply_archive_flag(topology, args.archive.as_deref())?);
+    Ok(apply_archive_flag(topology, args.archive.as_deref())?)
+}
+
+/// `replab up`.
+async fn open_sandbox(common: &GlobalOptions, args: UpArgs) -> Result<u8> {
+    let spec = LabSpec::sandbox(sandbox_topology(&args)?);
     let mode = RunMode {
         reports: args.reports,
         keep: args.keep,
@@ -294,80 +298,6 @@ fn is_interactive_terminal() -> bool {
     std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !is_dumb && tty::terminal_has_nonzero_size()
 }
 
-/// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
-async fn run_start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u8> {
-    let mode = RunMode {
-        classroom: classroom.clone(),
-        ..RunMode::from_args(common, false)
-    };
-    let mut notices = Vec::new();
-    loop {
-        let menu = list::build_start_menu(common, std::mem::take(&mut notices)).await?;
-        let Some(chosen) =
-            terminal::choose_from_start_menu(common, menu, &mut signals::install_shutdown_handlers()).await?
-        else {
-            return Ok(exit::OK);
-        };
-
-        match open_menu_target(common, chosen, &mode, &mut notices).await {
-            Ok((_, NextScreen::Start)) => {}
-            Ok((code, _)) => return Ok(code),
-            Err(why) if why.is::<EarlyExit>() => return Err(why),
-            Err(why) => {
-                for line in format!("{why:#}").lines() {
-                    notices.push((Tone::Warn, line.trim().to_owned()));
-                }
-            }
-        }
-    }
-}
-
-/// Opens what was chosen on the start screen. `notices` collects what the start screen shows afterwards.
-async fn open_menu_target(
-    common: &GlobalOptions,
-    chosen: MenuTarget,
-    mode: &RunMode,
-    notices: &mut Vec<(Tone, String)>,
-) -> Result<LabOutcome> {
-    match chosen {
-        MenuTarget::Sandbox => {
-            open_labs_in_sequence(common, LabSpec::sandbox(Topology::primary_with_standbys(2)), mode).await
-        }
-        MenuTarget::Lesson(name) => open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, mode).await,
-        MenuTarget::CoreLesson(name) => {
-            let mode = RunMode {
-                on_core_path: true,
-                ..mode.clone()
-            };
-            open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, &mode).await
-        }
-        MenuTarget::Recording(path) => {
-            let code = replay::run(common, Some(path), mode).await?;
-            let next = if code == exit::OK {
-                NextScreen::Start
-            } else {
-                NextScreen::Nothing
-            };
-            Ok((code, next))
-        }
-        MenuTarget::Leftovers => {
-            common.refuse_if_read_only("removing leftovers deletes their data")?;
-            let quiet = GlobalOptions {
-                quiet: true,
-                ..common.clone()
-            };
-            notices.push(match clean::run(&quiet, &CleanArgs::default()).await {
-                Ok(exit::OK) => (Tone::Good, "Removed the leftovers of earlier labs.".to_owned()),
-                _ => (
-                    Tone::Warn,
-                    "Some leftovers could not be removed. `replab clean` says why.".to_owned(),
-                ),
-            });
-            Ok((exit::OK, NextScreen::Start))
-        }
-    }
-}
-
 enum NextScreen {
     Nothing,
     Lesson(String),
@@ -379,7 +309,7 @@ type LabOutcome = (u8, NextScreen);
 
 async fn open_lab_then_start_screen(common: &GlobalOptions, spec: LabSpec, mode: &RunMode) -> Result<u8> {
     match open_labs_in_sequence(common, spec, mode).await? {
-        (_, NextScreen::Start) => run_start_screen(common, &mode.classroom).await,
+        (_, NextScreen::Start) => start_screen::run(common, &mode.classroom).await,
         (code, _) => Ok(code),
     }
 }
@@ -465,8 +395,8 @@ async fn find_runtime_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mod
             common,
             mode,
             spec,
+            notice: info.notice.clone().or(notice),
             info,
-            notice,
             shutdown,
         };
         // Boxed: the futures of a lab are nested too deeply for the compiler.

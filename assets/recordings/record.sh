@@ -8,12 +8,18 @@ set -eu
 replab=$1
 shift
 here=$(dirname "$0")
-[ $# -gt 0 ] || set -- 01-first-steps 07-async-failover-loses 23-split-brain 28-conflicts 31-one-database-per-region
+[ $# -gt 0 ] || set -- demo 01-first-steps 07-async-failover-loses 23-split-brain 28-conflicts 31-one-database-per-region
 
 for lesson in "$@"; do
     screen="replab-record-$$"
     file="$here/$lesson.replab"
     state=$(mktemp -d)
+    reading_seconds=4
+    # People watch the demo without pausing it.
+    if [ "$lesson" = demo ]; then
+        lesson=$here/demo.toml
+        reading_seconds=8
+    fi
     # Builds the templates first, to keep that out of the recording.
     XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime docker --postgres 18 --headless --quiet
     tmux new-session -d -s "$screen" -x 120 -y 40 \
@@ -27,7 +33,7 @@ for lesson in "$@"; do
     done
     # A reader needs some seconds for each text; a question is answered with the second choice.
     while ! shows "Finished: "; do
-        sleep 4
+        sleep $reading_seconds
         if shows "1 to [0-9].* answers"; then
             tmux send-keys -t "$screen" 2
         elif shows "Space *continues\|Your turn"; then

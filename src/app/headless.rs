@@ -389,7 +389,7 @@ fn group_summary(model: Model, report: &Report) -> String {
     let mut text = format!("\n{heading}{}\n", report.writes.summary());
     if let Some(age) = &report.outdated {
         text.push_str(&format!(
-            "{}. The following was true then; the current losses are unknown\n",
+            "{}. The results below are from that time; the current losses are unknown\n",
             capitalize(age)
         ));
     }
@@ -409,7 +409,7 @@ fn group_summary(model: Model, report: &Report) -> String {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
         for name in model.standbys_that_stay_behind() {
             text.push_str(&format!(
-                "{name} has a delay or a recovery target: it may have received writes that it doesn't show\n"
+                "{name} has a delay or a recovery target, so it may have received writes that aren't visible yet\n"
             ));
         }
     }

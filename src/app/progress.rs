@@ -225,7 +225,8 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
             let backup = move_to_backup(&path)?;
             let path = path.display();
             let backup = backup.display();
-            let warning = format!("{path} is damaged ({why}): it was moved to {backup}, and your progress is reset");
+            let warning =
+                format!("{path} is damaged ({why}), so it was moved to {backup}, and your progress has been reset");
             Ok((CourseProgress::default(), Some(warning)))
         }
     }

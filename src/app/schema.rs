@@ -159,7 +159,8 @@ impl Schema {
         // psql's last line of output is the database that it is connected to at the end.
         if String::from_utf8_lossy(&output.stdout).lines().last() != Some(target.database) {
             return Err(SchemaError::File(format!(
-                "{file}: it connects to another database, and the program uses `{}`. Remove its \\connect, or dump without --create",
+                "{file}: it connects to another database, but the program uses `{}`. Remove its \\connect, or \
+                 dump without --create",
                 target.database
             )));
         }
@@ -177,7 +178,7 @@ impl Schema {
 
         let is_file_missing = message.lines().count() == 1 && message.contains("No such file");
         let hint = if is_file_missing {
-            "\npsql runs on the server, without your files. Use COPY ... FROM stdin"
+            "\npsql runs on the server and can't read your files. Use COPY ... FROM stdin"
         } else {
             ""
         };

@@ -272,7 +272,7 @@ impl LiveScreen<'_> {
         let Some(recorder) = &mut self.session.recorder else {
             self.screen
                 .view
-                .show_toast(Tone::Warn, "not now: this lab is not recorded; the log says why");
+                .show_toast(Tone::Warn, "not now: this lab isn't being recorded; the log says why");
             return;
         };
 

@@ -41,7 +41,7 @@ pub fn extract_scenario(
     if !entries.iter().any(|entry| matches!(entry, DraftStep::Do { .. })) {
         return Err(match opening.script {
             Some(script) => format!(
-                "nothing was done by hand in this recording; it shows the lesson {}",
+                "nothing was done by hand in this recording; it only contains the lesson {}",
                 script.name
             ),
             None => "nothing was done by hand in this recording".to_owned(),

@@ -202,7 +202,7 @@ pub enum RecordingError {
     #[error("it is not a replab recording")]
     Foreign,
     /// A newer replab wrote it.
-    #[error("it has format {0}; this replab reads up to {FORMAT}: use a newer one")]
+    #[error("it has format {0}; this replab reads up to {FORMAT}: use a newer replab")]
     Newer(u32),
 }
 

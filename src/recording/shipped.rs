@@ -19,7 +19,14 @@ shipped![
     "31-one-database-per-region"
 ];
 
-/// Finds a shipped recording by its lesson's number, its whole name or its words.
+/// The name by which `replab replay` finds the one-minute demo.
+pub const DEMO_NAME: &str = "demo";
+const DEMO: &[u8] = include_bytes!("assets/recordings/demo.replab");
+
+/// Finds the demo, or a lesson's recording by the lesson's number, its whole name or its words.
 pub fn find_shipped_recording(name: &str) -> Option<(&'static str, &'static [u8])> {
+    if name == DEMO_NAME {
+        return Some((DEMO_NAME, DEMO));
+    }
     SHIPPED.iter().copied().find(|(lesson, _)| matches_name(lesson, name))
 }

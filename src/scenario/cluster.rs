@@ -276,7 +276,10 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
                 let why = "and its group already has a primary: add follows = \"…\", or another group = \"…\"";
                 reader.error(span, format!("{node} has no upstream, {why}"));
             } else if plans.iter().any(|p| p.group.is_some() != group.is_some()) {
-                let why = format!("with several groups, each needs a name: {node} and others, group = \"…\"");
+                let why = format!(
+                    "when there are several groups, each needs a name: give {node} and the other primaries group \
+                     = \"…\""
+                );
                 reader.error(span, why);
             }
         }

@@ -196,13 +196,6 @@ impl Course {
         self.lessons.iter().find(|lesson| lesson.is_built_in_drill())
     }
 
-    /// A lesson's position on the core path, from 1, and the length of the path; None if it isn't on the path.
-    pub fn position_on_core_path(&self, lesson: &CourseLesson) -> Option<(usize, usize)> {
-        let path = || self.lessons.iter().filter(|other| other.is_core);
-        let index = path().position(|other| other == lesson)?;
-        Some((index + 1, path().count()))
-    }
-
     /// The arguments of `replab` that play the lesson with this source.
     pub fn play_arguments(&self, source: &str) -> String {
         match (self.lesson_of(source), &self.dir) {

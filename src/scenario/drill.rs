@@ -122,7 +122,8 @@ impl<'t> Variant<'t> {
             why: self.markdown_of("explanation"),
         });
         let evidence = StepKind::Say(format!(
-            "# The quickest way to find it\n\n{}",
+            // Hand-ins contain this heading, so rewording it would flag them as changed.
+            "# The shortest way to the evidence\n\n{}",
             self.markdown_of("evidence")
         ));
 

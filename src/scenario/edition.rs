@@ -96,7 +96,7 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
         if majors.len() > CHANGES_MAX {
             reader.error(
                 span,
-                format!("`since` and `until` can change the steps at no more than {CHANGES_MAX} PostgreSQL versions"),
+                format!("`since` and `until` use too many version boundaries; a lesson can have at most {CHANGES_MAX}"),
             );
             return BTreeSet::new();
         }
@@ -324,7 +324,7 @@ impl StepSequence {
         if chapter.is_some() || !hints.is_empty() || !notes.is_empty() {
             reader.error(
                 heading,
-                "a chapter, hint or note belongs to the step after it, and there is none",
+                "a chapter, hint or note belongs to the step after it, but no step follows",
             );
         }
         self.steps

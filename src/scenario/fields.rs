@@ -51,7 +51,7 @@ impl FieldKind {
             Self::Scalar => "a string, a number, true or false".to_owned(),
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Rate => "a number of writes per second (1 to 1000000) or \"max\"".to_owned(),
-            Self::Rows => "rows in brackets, each in brackets: [[\"a\", 1], [\"b\", 2]]".to_owned(),
+            Self::Rows => "a list of rows, each in brackets: [[\"a\", 1], [\"b\", 2]]".to_owned(),
             Self::Goals => "a condition in quotes, a query in braces, or several in brackets".to_owned(),
             Self::Scalars | Self::Table(_) => "a table".to_owned(),
             Self::Tables(_) => "tables, each with its [[heading]]".to_owned(),
@@ -140,7 +140,7 @@ pub const ANNOTATIONS: [&str; 3] = ["chapter", "hint", "note"];
 pub static LESSON: TableSchema = TableSchema {
     what: "a lesson",
     fields: &[
-        required_field("title", FieldKind::Text, "what it is called"),
+        required_field("title", FieldKind::Text, "the lesson's title"),
         required_field(
             "summary",
             FieldKind::Text,
@@ -150,21 +150,25 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field(
             "minutes",
             FieldKind::Integer(1, 600),
-            "how long it takes, including reading",
+            "how long the lesson takes, including reading",
         ),
         optional_field(
             "requires",
             FieldKind::Integer(10, 99),
-            "the oldest major version of PostgreSQL that it supports",
+            "the oldest major version of PostgreSQL that the lesson supports",
         ),
         optional_field(
             "cluster",
             FieldKind::Table(&CLUSTER),
-            "the nodes; p with two standbys when left out",
+            "the nodes; default: p with two standbys",
         ),
         optional_field("settings", FieldKind::Scalars, "PostgreSQL settings for every node"),
         optional_field("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
-        optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the steps' text"),
+        optional_field(
+            "vars",
+            FieldKind::Scalars,
+            "variables, used as ${name} in the steps' text",
+        ),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field(
             "variant",
@@ -174,12 +178,12 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field(
             "own_server",
             FieldKind::Texts,
-            "the cheat sheet recipes that the lesson ends with",
+            "the cheat sheet recipes shown at the end of the lesson",
         ),
         optional_field(
             "see_also",
             FieldKind::Texts,
-            "more recipes: the last text names them, and a key shows them",
+            "extra recipes, listed at the end of the lesson and opened with a key",
         ),
         OWN_RECIPES,
         optional_field(
@@ -198,42 +202,46 @@ pub static LESSON: TableSchema = TableSchema {
 static VARIANT: TableSchema = TableSchema {
     what: "a variant",
     fields: &[
-        required_field("name", FieldKind::Text, "what reports and the progress file call it"),
+        required_field(
+            "name",
+            FieldKind::Text,
+            "the cause's name in reports and the progress file",
+        ),
         required_field(
             "cause",
             FieldKind::Text,
-            "its choice in the question about the cause, in a line",
+            "the one-line answer offered when the learner is asked for the cause",
         ),
         required_field(
             "explanation",
             FieldKind::Text,
-            "how it leads to the symptom, in markdown: shown with the answer",
+            "how the cause leads to the symptom, in markdown; shown with the answer",
         ),
         required_field(
             "evidence",
             FieldKind::Text,
-            "the shortest way to find it, in markdown: shown after the answer",
+            "the quickest way to diagnose the cause, in markdown; shown after the answer",
         ),
         optional_field(
             "repair",
             FieldKind::Text,
-            "the shortest safe repair, in markdown: the debrief compares the learner's with it",
+            "the shortest safe repair, in markdown; the debrief compares it with the learner's repair",
         ),
         optional_field(
             "restarts",
             FieldKind::Integer(0, 99),
-            "how often that repair starts or restarts a server; default: 0",
+            "how many times that repair starts or restarts a server; default: 0",
         ),
         optional_field(
             "rebuilds",
             FieldKind::Integer(0, 99),
             "how many servers that repair rebuilds; default: 0",
         ),
-        optional_field("hint", FieldKind::Texts, "hints shown after the task's own"),
+        optional_field("hint", FieldKind::Texts, "extra hints, shown after the task's hints"),
         optional_field(
             "step",
             FieldKind::Tables(&STEP),
-            "the steps that break the cluster, and those of its solutions",
+            "the steps that break the cluster, and the solution steps that repair it",
         ),
     ],
 };
@@ -242,8 +250,12 @@ static VARIANT: TableSchema = TableSchema {
 pub static COURSE: TableSchema = TableSchema {
     what: "a course",
     fields: &[
-        required_field("title", FieldKind::Text, "what it is called"),
-        optional_field("summary", FieldKind::Text, "what it teaches, in a line"),
+        required_field("title", FieldKind::Text, "the course's title"),
+        optional_field(
+            "summary",
+            FieldKind::Text,
+            "a one-line summary of what the course teaches",
+        ),
         optional_field(
             "language",
             FieldKind::Text,
@@ -278,7 +290,11 @@ static PART: TableSchema = TableSchema {
             "files in the course's folder or built-in lessons, in order",
         ),
         optional_field("due", FieldKind::Date, "when its lessons are due, with a time zone"),
-        optional_field("seed", FieldKind::Integer(0, u32::MAX), "the seed of its drills"),
+        optional_field(
+            "seed",
+            FieldKind::Integer(0, u32::MAX),
+            "the random seed for its drills",
+        ),
     ],
 };
 
@@ -291,15 +307,23 @@ pub static RECIPES: TableSchema = TableSchema {
 const OWN_RECIPES: Field = optional_field(
     "recipe",
     FieldKind::Tables(&RECIPE),
-    "how to do it without replab: shown at the end, and never run",
+    "instructions for doing the same without replab; shown at the end, and never run",
 );
 
 static RECIPE: TableSchema = TableSchema {
     what: "a recipe",
     fields: &[
-        optional_field("name", FieldKind::Text, "what `own_server` calls a shipped recipe"),
+        optional_field(
+            "name",
+            FieldKind::Text,
+            "the name that `own_server` uses to refer to a built-in recipe",
+        ),
         required_field("title", FieldKind::Text, "what it achieves"),
-        optional_field("text", FieldKind::Text, "what to know first, in markdown"),
+        optional_field(
+            "text",
+            FieldKind::Text,
+            "what the reader needs to know first, in markdown",
+        ),
         optional_field("needs", FieldKind::Texts, "the cheat sheet recipes to follow first"),
         required_field("commands", FieldKind::Text, "what to type"),
         optional_field("query", FieldKind::Text, "the query that shows the effect"),
@@ -324,9 +348,13 @@ static CLUSTER: TableSchema = TableSchema {
         optional_field(
             "standbys",
             FieldKind::Integer(0, 16),
-            "primary p and this many standbys s1, s2, ...",
+            "the number of standbys (s1, s2, ...) that follow the primary, p",
         ),
-        optional_field("node", FieldKind::Tables(&NODE), "or node by node, upstream first"),
+        optional_field(
+            "node",
+            FieldKind::Tables(&NODE),
+            "instead of standbys: the individual nodes, upstream first",
+        ),
         optional_field(
             "archive",
             FieldKind::Word(&["off", "on", "always"]),
@@ -342,7 +370,11 @@ static CLUSTER: TableSchema = TableSchema {
             FieldKind::Integer(1, 3),
             "with patroni: the number of etcd members, 1 or 3; default: 1",
         ),
-        optional_field("haproxy", FieldKind::Flag, "with patroni: the shells have HAProxy"),
+        optional_field(
+            "haproxy",
+            FieldKind::Flag,
+            "with patroni: makes HAProxy available in the shells",
+        ),
         CLIENTS,
         DISTANCES,
         SUBSCRIPTIONS,
@@ -352,7 +384,7 @@ static CLUSTER: TableSchema = TableSchema {
 const SUBSCRIPTIONS: Field = optional_field(
     "subscription",
     FieldKind::Tables(&SUBSCRIPTION),
-    "which group gets what another one writes (logical replication)",
+    "the logical replication subscriptions between groups",
 );
 
 static SUBSCRIPTION: TableSchema = TableSchema {
@@ -363,7 +395,7 @@ static SUBSCRIPTION: TableSchema = TableSchema {
         optional_field(
             "origin",
             FieldKind::Word(&["none", "any"]),
-            "none: only changes made on the publisher (PostgreSQL 16 and later); any: also those it received",
+            "none: only changes made on the publisher (PostgreSQL 16 and later); any: also changes replicated to it",
         ),
     ],
 };
@@ -371,7 +403,7 @@ static SUBSCRIPTION: TableSchema = TableSchema {
 const CLIENTS: Field = optional_field(
     "clients",
     FieldKind::Text,
-    "the clients' region; default: that of the initial primary",
+    "the clients' region; default: the initial primary's region",
 );
 const DISTANCES: Field = optional_field(
     "distance",
@@ -399,9 +431,13 @@ static NODE: TableSchema = TableSchema {
         optional_field(
             "group",
             FieldKind::Text,
-            "its group, where the lab has several: each has a primary and clients of its own",
+            "the node's group, if the lab has several; each group has its own primary and clients",
         ),
-        optional_field("region", FieldKind::Text, "its region; default: that of its upstream"),
+        optional_field(
+            "region",
+            FieldKind::Text,
+            "the node's region; default: its upstream's region",
+        ),
     ],
 };
 
@@ -417,9 +453,9 @@ static WRITER: TableSchema = TableSchema {
         optional_field(
             "commit",
             FieldKind::Word(CommitLevel::WORDS),
-            "synchronous_commit of its sessions",
+            "synchronous_commit for the writer's sessions",
         ),
-        optional_field("paused", FieldKind::Flag, "whether it starts paused"),
+        optional_field("paused", FieldKind::Flag, "whether the writer starts paused"),
     ],
 };
 
@@ -429,16 +465,24 @@ pub static GOAL_QUERY: TableSchema = TableSchema {
         optional_field(
             "shell",
             FieldKind::Text,
-            "instead of sql and value: a line of sh that must exit with 0",
+            "instead of sql and value: a shell command that must exit with 0",
         ),
         optional_field(
             "sql",
             FieldKind::Text,
             "the query; the lab repeats it, read-only, as the lesson's role",
         ),
-        required_field("on", FieldKind::Text, "the node that runs it"),
-        optional_field("value", FieldKind::Scalar, "it must return one row with this one value"),
-        optional_field("name", FieldKind::Text, "what the screen calls it; default: its text"),
+        required_field("on", FieldKind::Text, "the node to run the check on"),
+        optional_field(
+            "value",
+            FieldKind::Scalar,
+            "the single value that the query must return",
+        ),
+        optional_field(
+            "name",
+            FieldKind::Text,
+            "the label shown on screen; default: the text of the check",
+        ),
     ],
 };
 
@@ -448,7 +492,7 @@ static FEEDBACK: TableSchema = TableSchema {
         optional_field(
             "when",
             FieldKind::Texts,
-            "conditions: it applies only while all of them hold",
+            "conditions that must all hold for this feedback to apply",
         ),
         optional_field("say", FieldKind::Text, "the sentence"),
         optional_field(
@@ -459,7 +503,7 @@ static FEEDBACK: TableSchema = TableSchema {
         optional_field(
             "shell",
             FieldKind::Text,
-            "instead of say: a line of sh that prints the sentence, or nothing",
+            "instead of say: a shell command that prints the sentence, or nothing",
         ),
         optional_field("on", FieldKind::Text, "the node that runs sql or shell"),
     ],
@@ -476,43 +520,47 @@ pub static STEP: TableSchema = TableSchema {
         optional_field(
             "observe",
             FieldKind::Text,
-            "highlights the effect of an action, in markdown; stays until it is read",
+            "highlights the effect of an action, in markdown; stays on screen until it has been read",
         ),
         optional_field(
             "do",
             FieldKind::Texts,
-            "commands, run one after another; in a solution, \"hint 3\" stands for those of that hint",
+            "commands, run one after another; in a solution, \"hint 3\" stands for that hint's commands",
         ),
         optional_field(
             "wait",
             FieldKind::Text,
-            "continues when the condition holds; if it doesn't in time, the lesson ends there",
+            "waits until the condition holds; the lesson ends if the wait times out",
         ),
         optional_field(
             "expect",
             FieldKind::Text,
-            "the condition must hold: now, within a time, and then during a time",
+            "a condition that must hold now; `within` sets a deadline, and `during` sets how long it must hold",
         ),
         optional_field(
             "ask",
             FieldKind::Text,
-            "a question, answered before the next text or at the end: predict, watch, compare",
+            "a question for the learner; the answer is revealed before the next text, or at the end",
         ),
         optional_field(
             "sql",
             FieldKind::Text,
-            "SQL on a node, and what it must return; an unexpected error ends the lesson",
+            "SQL to run on a node and check; an unexpected error ends the lesson",
         ),
-        optional_field("pause", FieldKind::Time, "waits that long; the cluster keeps running"),
+        optional_field(
+            "pause",
+            FieldKind::Time,
+            "waits for this long while the cluster keeps running",
+        ),
         optional_field(
             "task",
             FieldKind::Text,
-            "what the learner must achieve, in markdown: it stays until the goal is reached",
+            "what the learner must achieve, in markdown; shown until the goal is reached",
         ),
-        optional_field("chapter", FieldKind::Text, "a chapter of that name starts here"),
+        optional_field("chapter", FieldKind::Text, "starts a chapter with this name"),
         optional_field("hint", FieldKind::Texts, "hints for the learner, gentlest first"),
         optional_field("note", FieldKind::Text, "shown only to the presenter"),
-        optional_field("name", FieldKind::Text, "what the step is called in reports"),
+        optional_field("name", FieldKind::Text, "the step's name in reports"),
         optional_field(
             "since",
             FieldKind::Integer(10, 99),
@@ -531,12 +579,12 @@ pub static STEP: TableSchema = TableSchema {
         optional_field(
             "repeat",
             FieldKind::Integer(1, 1000),
-            "the step runs this many times; ${n} is the number, from 1",
+            "the step runs this many times; ${n} counts the runs, starting at 1",
         ),
         optional_field(
             "each",
             FieldKind::List,
-            "the step runs once for each; ${it} is the text",
+            "the step runs once for each item; ${it} is the current item",
         ),
         action_specific_field(
             &TEXTS,
@@ -560,32 +608,38 @@ pub static STEP: TableSchema = TableSchema {
             &["do"],
             "you",
             FieldKind::Flag,
-            "the learner does this; the program says how, and Space lets the lab do it",
+            "the learner performs this step; replab explains how, and Space lets the lab do it instead",
         ),
         action_specific_field(
             &["do"],
             "done",
             FieldKind::Goals,
-            "with you: conditions and queries; the step is done when all of them hold, by whatever means",
+            "with you = true: conditions and queries that must all hold to complete the step, however the \
+             learner gets there",
         ),
         action_specific_field(
             &["do", "task"],
             "feedback",
             FieldKind::Tables(&FEEDBACK),
-            "the state of the learner's work in words; the first entry that has a sentence is shown",
+            "messages about the learner's progress; the first entry that produces a message is shown",
         ),
         action_specific_field(
             &["say", "observe"],
             "tool",
             FieldKind::Word(&TOOLS),
-            "a key that the text introduces; the program says which key it is and what it shows",
+            "a key that the text introduces; replab names the key and explains what it shows",
         ),
-        action_specific_field(&["do"], "together", FieldKind::Flag, "all the commands at once"),
+        action_specific_field(
+            &["do"],
+            "together",
+            FieldKind::Flag,
+            "runs all the commands at the same time",
+        ),
         action_specific_field(
             &["do", "sql"],
             "refused",
             FieldKind::Text,
-            "the lab or PostgreSQL must refuse with a message that contains this",
+            "the lab or PostgreSQL must refuse with a message that contains this text",
         ),
         action_specific_field(
             &["do", "sql"],
@@ -645,20 +699,20 @@ pub static STEP: TableSchema = TableSchema {
             &["expect", "task"],
             "during",
             FieldKind::Time,
-            "how long it must then hold",
+            "how long the condition must keep holding",
         ),
         action_specific_field(
             &["ask", "task"],
             "points",
             FieldKind::Integer(0, 1000),
-            "what a right first answer, or the learner's own solution, is worth; default: 1",
+            "the points for a correct first answer, or for the learner's own solution; default: 1",
         ),
         action_specific_field(&["ask"], "choices", FieldKind::List, "the possible answers, 2 to 9"),
         action_specific_field(
             &["ask"],
             "answer",
             FieldKind::Integer(1, 9),
-            "which of them is right, from 1",
+            "the number of the correct choice, starting at 1",
         ),
         action_specific_field(
             &["ask"],
@@ -670,7 +724,7 @@ pub static STEP: TableSchema = TableSchema {
             &["ask"],
             "encoded_answer",
             FieldKind::Text,
-            "answer and why in a student's copy; `replab student-copy` sets it",
+            "the encoded `answer` and `why` in a student's copy; `replab student-copy` sets it",
         ),
         action_specific_field(
             &["sql"],
@@ -682,7 +736,7 @@ pub static STEP: TableSchema = TableSchema {
             &["sql"],
             "session",
             FieldKind::Text,
-            "the persistent session it runs in; default: a temporary one",
+            "the persistent session to run the SQL in; default: a temporary session",
         ),
         action_specific_field(
             &["sql"],
@@ -694,15 +748,25 @@ pub static STEP: TableSchema = TableSchema {
             &["sql"],
             "value",
             FieldKind::Scalar,
-            "it must return one row with this one value",
+            "the single value that the SQL must return",
         ),
-        action_specific_field(&["sql"], "rows", FieldKind::Rows, "it must return exactly these rows"),
-        action_specific_field(&["sql"], "error", FieldKind::Text, "it must fail with this SQLSTATE"),
+        action_specific_field(
+            &["sql"],
+            "rows",
+            FieldKind::Rows,
+            "the exact rows that the SQL must return",
+        ),
+        action_specific_field(
+            &["sql"],
+            "error",
+            FieldKind::Text,
+            "the SQLSTATE that the SQL must fail with",
+        ),
         action_specific_field(
             &["sql"],
             "notice",
             FieldKind::Text,
-            "a notice or warning must contain this",
+            "text that a notice or warning must contain",
         ),
     ],
 };

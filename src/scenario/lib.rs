@@ -218,7 +218,8 @@ pub enum LoadError {
     },
     /// Every lesson changes its lab, and `--read-only` refuses that.
     #[error(
-        "lesson {0} changes its lab, and --read-only refuses every action: omit --read-only, or watch one: replab up --read-only"
+        "lesson {0} changes its lab, and --read-only refuses every action: omit --read-only, or just watch a \
+         lab: replab up --read-only"
     )]
     ReadOnly(String),
     /// The file has errors.

@@ -44,7 +44,7 @@ pub(crate) fn describe_other_format(bytes: &[u8]) -> Option<&'static str> {
     };
 
     if begins_with(b"\x1f\x8b") {
-        Some("the file is compressed, as a recording or a hand-in is: open one of those with `replab replay`")
+        Some("the file is compressed. If it is a recording or a hand-in, open it with `replab replay`")
     } else if begins_with(b"{\\rtf") {
         Some("the file is rich text (RTF): save it as plain text. In TextEdit, that is Format > Make Plain Text")
     } else if begins_with(b"<!doctype") || begins_with(b"<html") {

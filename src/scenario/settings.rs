@@ -252,7 +252,7 @@ mod tests {
             ("work_mem", "1.5GB", None),
             ("work_mem", "5s", Some("one of B, kB, MB, GB, TB")),
             ("work_mem", "1kB", Some("from 64 to")),
-            ("work_mem", "", Some("is a number")),
+            ("work_mem", "", Some("must be a number")),
             ("hot_standby_feedback", "on", None),
             ("hot_standby_feedback", "YES", None),
             ("hot_standby_feedback", "maybe", Some("on or off")),

@@ -259,7 +259,7 @@ impl<'a> FileReader<'a> {
             };
 
             let why = format!(
-                "a terminal would act on U+{:04X} instead of showing it: leave it out",
+                "U+{:04X} is a control character that a terminal won't display: remove it",
                 u32::from(c)
             );
             let message = if is_escaped {

@@ -129,7 +129,10 @@ fn legacy_animation_has_the_same_frames() {
     };
     let two = recording("2");
     let three = recording("3");
-    assert!(!three.contains("past state:"), "an animation shows no replay key hints");
+    assert!(
+        !three.contains("This is a replay"),
+        "an animation shows no replay key hints"
+    );
     let events = |recording: &str| -> Vec<(f64, String, String)> {
         recording
             .lines()

@@ -107,7 +107,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     }
 
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
-    terminal.until_text("Next: Shell");
+    terminal.until_text(": Shell");
     terminal.keys("\r");
     terminal.until_text("--allow-shell");
     terminal.keys("q");
@@ -132,16 +132,15 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     };
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
 
-    for text in [
-        "replab  Mon cours",
-        "Next: Alpha",
-        "Core path",
-        "Début",
-        "A failover with a rule",
-    ] {
-        terminal.until_text(text);
-    }
-
+    terminal.until_text("replab  Mon cours");
+    terminal.until_text("0 of 2 played");
+    assert!(!terminal.text().contains("drill"), "this course has none");
+    terminal.keys("\x1b[C");
+    terminal.until_text("Début");
+    terminal.until_text("Data loss in a failover");
+    terminal.keys("\x1b[D");
+    terminal.until_text(": Alpha");
+    terminal.keys("\x1b[H");
     terminal.keys("\r");
     finish(&mut terminal, "Alpha");
     terminal.keys("N");
@@ -149,8 +148,8 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     terminal.keys("q");
     terminal.until_text("back to the start screen");
     terminal.keys("b");
-    terminal.until_text("Core path: 2 of 2 played");
-    terminal.until_text("Next: Beta");
+    terminal.until_text("2 of 2 played");
+    terminal.until_text(": Beta");
     terminal.keys("\r");
     finish(&mut terminal, "Beta");
     terminal.keys("N");

@@ -11,6 +11,7 @@ mod leftovers;
 mod lessons;
 mod shell_pane;
 mod stalled;
+mod start_screen;
 
 use rustix::process::Signal;
 
@@ -172,7 +173,7 @@ fn the_start_screen_opens_the_sandbox() {
     };
 
     let mut terminal = Terminal::start(&env, &[], SMALL);
-    terminal.until_text("Sandbox");
+    terminal.until_text("Open the sandbox");
     terminal.until_text("First steps");
     terminal.resize(100, 30);
 
@@ -190,7 +191,11 @@ fn the_start_screen_opens_the_sandbox() {
     terminal.until_no("type to search");
     terminal.keys("\x1b[B");
     terminal.keys("\r");
+    terminal.until_text("replab up --standbys 3");
+    terminal.keys("\x1b[B");
+    terminal.keys("\r");
     terminal.until_text("● live");
+    terminal.until_text("4 nodes");
 
     // And back, and there again.
     terminal.keys("q");
@@ -209,7 +214,7 @@ fn the_start_screen_is_left_by_q_and_by_a_signal() {
     };
     for end in ["q", "\x03", "TERM", "HUP"] {
         let mut terminal = Terminal::start(&env, &[], SMALL);
-        terminal.until_text("Sandbox");
+        terminal.until_text("Open the sandbox");
         let code = match end {
             "TERM" => {
                 terminal.signal(Signal::TERM);
@@ -377,7 +382,7 @@ fn no_color_disables_colours() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, colours) in [(&[][..], true), (&["--no-color"], false)] {
         let mut terminal = Terminal::start(&env, words, LARGE);
-        terminal.until_text("Sandbox");
+        terminal.until_text("Open the sandbox");
         assert_eq!(terminal.has_colours(), colours, "{words:?}");
         terminal.keys("q");
         assert_eq!(terminal.exit(), 0);
@@ -445,7 +450,7 @@ fn output_matches_terminal_capabilities() {
             .chain(says.map(|says| ("COLORTERM", says)))
             .collect();
         let mut terminal = Terminal::start_anywhere(&env, &more, &[], LARGE);
-        terminal.until_text("Sandbox");
+        terminal.until_text("Open the sandbox");
         let text = terminal.text();
         assert_eq!(
             (terminal.has_colours(), terminal.has_full_colours()),

@@ -115,9 +115,10 @@ fn shipped_recordings_are_offered_when_none_are_saved() {
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
 
-    let mut terminal = Terminal::start_in(&env, &NOWHERE, &[], (100, 140));
-    terminal.until_text("Sandbox");
-    terminal.until_text("Shipped recordings");
+    let mut terminal = Terminal::start_in(&env, &NOWHERE, &["--pg-bin", "/nowhere"], (80, 24));
+    terminal.until_text("▸ Watch a one-minute demo");
+    terminal.keys("\x1b[B\r");
+    terminal.until_text("Built-in recordings");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
 }

@@ -109,7 +109,11 @@ fn documented_example_reads_stale_data_from_a_paused_standby() {
         return;
     };
 
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/applications/test-your-app.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/docs/applications/test-your-app.md"
+    ))
+    .unwrap();
     let example = page
         .split("```sh\n")
         .find(|block| block.contains("replay pause"))

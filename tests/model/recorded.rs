@@ -141,6 +141,17 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
     });
 }
 
+#[test]
+fn demo_follows_its_script_and_takes_a_minute() {
+    let (_, recording) = shipped::find_shipped_recording(shipped::DEMO_NAME).unwrap();
+    let file = format!("{}/assets/recordings/demo.toml", crate::ROOT);
+    let ReplayResult { script, today, .. } = play(&file, recording);
+    assert_eq!(script.steps, today);
+
+    let (end, _) = replay(recording);
+    assert!((50..=70).contains(&(end.shared.now.0 / 1_000_000)));
+}
+
 /// Users read these, so their texts must match the current lessons exactly.
 #[test]
 fn shipped_recordings_are_up_to_date() {

@@ -6,6 +6,7 @@ mod lesson_keys;
 mod menus;
 mod sandbox;
 mod shell;
+mod start;
 mod texts;
 
 use std::sync::LazyLock;

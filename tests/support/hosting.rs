@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use replab_runtime::{Owner, owner};
 
-/// What docs/teaching/hosting.md promises that every lesson works with. The limits are those of a seat.
+/// What docs/learning/install.md promises that every lesson works with. The limits are those of a seat.
 const CONFINED: &str = "--network none --cap-drop ALL --security-opt no-new-privileges --read-only --tmpfs /tmp \
                         --memory 512m --memory-swap 512m --pids-limit 256 --cpus 1";
 const DEADLINE: Duration = Duration::from_mins(4);

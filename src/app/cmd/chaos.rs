@@ -576,7 +576,7 @@ fn evaluate_repair(
         Ok(())
     } else {
         Err(format!(
-            "all standbys were streaming only {seconds:.1} s after the heal{slowest}"
+            "it took {seconds:.1} s after the heal until all standbys were streaming{slowest}"
         ))
     }
 }

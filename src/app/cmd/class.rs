@@ -8,7 +8,7 @@ use replab_ui::class::Schedule;
 
 use crate::app::headless::RunMode;
 use crate::app::print::print;
-use crate::app::{LabSpec, NextScreen, open_and_run_lab, run_start_screen};
+use crate::app::{LabSpec, NextScreen, open_and_run_lab, start_screen};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Duration of a lesson whose file doesn't specify one.
@@ -18,7 +18,7 @@ const DEFAULT_MINUTES: u32 = 10;
 /// `length` is the total time; without it, each lesson takes as long as its file says.
 pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
-        let why = "--record names one file, but a class has many labs: omit it; each lab is recorded anyway";
+        let why = "--record names one file, but a class has many labs. Omit --record; each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
     }
 
@@ -71,7 +71,7 @@ async fn play_lessons(
         let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match next {
-            NextScreen::Start => return run_start_screen(common, &mode.classroom).await,
+            NextScreen::Start => return start_screen::run(common, &mode.classroom).await,
             NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
             NextScreen::Nothing | NextScreen::Lesson(_) => {}
         }

@@ -54,7 +54,7 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
             }
             _ => {
                 print::print_message(&format!(
-                    "no page for {name}: {} is not a successful run of it",
+                    "no page for {name}: {} is not a successful run of that lesson",
                     recording.display()
                 ))?;
                 worst = worst.max(code).max(exit::FAILED);

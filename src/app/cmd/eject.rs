@@ -90,7 +90,7 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
 
     let first = lab.first_group();
     if first.archive.mode.is_off() && first.members().any(|node| node.archiver().is_some()) {
-        written += ". It gets no archive volume, because the lab's `archive` is off";
+        written += ". The cluster gets no archive volume, because the lab's `archive` is off";
     }
 
     let omitted = lab.describe_unplanned_subscriptions();

@@ -33,7 +33,8 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
         let why = format!(
-            "-o names one file, but --svg was given {count} times: omit it, export them one by one, or use --moving"
+            "-o names one file, but --svg was given {count} times: omit -o, export the images one by one, or use \
+             --moving"
         );
         bail!(UsageError(why));
     }
@@ -259,12 +260,13 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
 
     if paused_seconds > LONG_PAUSES_S {
         print_message(&format!(
-            "the pauses are kept as recorded, {paused_seconds} s in total: shorten unneeded ones in the file"
+            "the pauses are kept as recorded, {paused_seconds} s in total: shorten any that you don't need by \
+             editing the file"
         ))?;
     }
 
     if found.truncated {
-        print_message("there were more commands than a scenario may have: the last ones are omitted")?;
+        print_message("there were more commands than a scenario can hold, so the last ones are omitted")?;
     }
     Ok(text)
 }

@@ -63,10 +63,9 @@ pub fn write_student_copy(
         };
 
         print(&format!(
-            "Wrote {name} (fingerprint {fingerprint}), without solutions, notes or comments.\n\
-             {left_out}\
-             It has the goals and the steps that prepare each task. The right answers are encoded, not encrypted.\n\
-             Students run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
+            "Wrote {name} (fingerprint {fingerprint}), without solutions, notes or comments.\n{left_out}The copy \
+             includes the goals and the steps that prepare each task. The right answers are encoded, not \
+             encrypted.\nStudents run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
         ))?;
     }
     Ok(exit::OK)

@@ -10,8 +10,8 @@ use replab_report::Report;
 use replab_runtime::owner;
 use replab_ui::start_menu::MenuTarget;
 
-use crate::app::cmd::list;
 use crate::app::headless::{ProgressPrinter, RunMode};
+use crate::app::start_screen::recordings;
 use crate::app::{files, paths, print, recorder, reports, signals, terminal};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
@@ -39,7 +39,7 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
 
     let mut shutdown = signals::install_shutdown_handlers();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
-        let chosen = terminal::choose_from_start_menu(common, list::recordings_menu(), &mut shutdown).await?;
+        let chosen = terminal::choose_from_start_menu(common, recordings::built_in_menu(), &mut shutdown).await?;
         let Some(MenuTarget::Recording(name)) = chosen else {
             return Ok(exit::OK);
         };
@@ -113,6 +113,7 @@ fn shipped_lesson_numbers() -> String {
     SHIPPED
         .iter()
         .map(|(lesson, _)| &lesson[..2])
+        .chain([shipped::DEMO_NAME])
         .collect::<Vec<_>>()
         .join(", ")
 }

@@ -78,7 +78,7 @@ impl ExaminedProgram {
                 if let Some(open_file) = &mut file
                     && let Err(error) = open_file.write_all(&chunk[..count])
                 {
-                    let _ = print_message(&format!("the rest of the program's output is not saved: {error}"));
+                    let _ = print_message(&format!("the rest of the program's output won't be saved: {error}"));
                     file = None;
                 }
 

@@ -225,7 +225,7 @@ impl Site {
         if host.is_none_or(|(host, _)| host != self.host) {
             return text_response(
                 StatusCode::MISDIRECTED_REQUEST,
-                "Use the address that the presenter shows.",
+                "Use the address shown on the presenter's screen.",
             );
         }
 
@@ -284,7 +284,7 @@ impl Site {
 
         Some(text_response(
             StatusCode::NOT_FOUND,
-            "The address must end with the access code that the presenter shows.",
+            "The address must end with the access code shown on the presenter's screen.",
         ))
     }
 }

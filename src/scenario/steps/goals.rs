@@ -102,8 +102,9 @@ impl StepParser<'_, '_> {
         for (condition, span) in conditions.iter().zip(&spans) {
             if let name @ ("sql_value" | "sql_rows") = condition.quantity_name() {
                 let query = r#"{ sql = "SELECT …", on = "p", value = … }"#;
-                let why =
-                    format!("`{name}` is the last answer of any query on any node; give the goal its own: {query}");
+                let why = format!(
+                    "`{name}` is the latest result of any query on any node; give the goal its own query: {query}"
+                );
                 self.reader.warning(span.clone(), why);
             }
         }

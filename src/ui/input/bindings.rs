@@ -52,19 +52,19 @@ pub const TABLE: &[KeyBinding] = &[
         Action(|m, v| Ok(PowerAction::Kill.command_for(selected_node_name(m, v)?))),
     )
     .hint(2)
-    .help("kill it, as a crash would (SIGKILL)"),
+    .help("kill the node, as a crash would (SIGKILL)"),
     Node.new_binding(&[C('f')], "freeze", Action(toggle_freeze))
         .hint(3)
-        .help("freeze it (connected, but silent), or thaw it"),
+        .help("freeze the node (connected, but silent), or thaw it"),
     Node.new_binding(&[C('x')], "cut", Action(toggle_upstream_link_cut))
         .hint(4)
         .help("cut the link to its upstream (silent, both directions), or heal it"),
     Node.new_binding(&[C('p')], "promote", Action(promote))
         .hint(5)
-        .help("make this standby a primary; the rule doesn't move with it"),
+        .help("make this standby a primary; the rule isn't carried over"),
     Node.new_binding(&[C('o')], "stop", Action(stop_or_start))
         .hint(11)
-        .help("off and on: shut it down cleanly, or start it"),
+        .help("shut the node down cleanly, or start it"),
     Node.new_binding(&[C('z')], "replay", Action(toggle_replay_pause))
         .help("create lag: pause replay on this standby (it keeps receiving), or resume it"),
     Node.new_binding(
@@ -73,7 +73,7 @@ pub const TABLE: &[KeyBinding] = &[
         Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))),
     )
     .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
-    .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal; their traffic"),
+    .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal, view traffic"),
     Node.new_binding(
         &[C('j')],
         "rejoin",
@@ -85,7 +85,7 @@ pub const TABLE: &[KeyBinding] = &[
             .into())
         }),
     )
-    .help("rejoin it as a standby: pg_rewind, or else pg_basebackup (asks first)"),
+    .help("rejoin the node as a standby with pg_rewind, or else pg_basebackup (asks first)"),
     Node.new_binding(
         &[C('P')],
         "switchover",
@@ -96,28 +96,28 @@ pub const TABLE: &[KeyBinding] = &[
         .help("repoint this standby to another upstream"),
     Node.new_binding(&[C('a')], "add", Action(add_standby))
         .hint(14)
-        .help("add a standby that follows it, using pg_basebackup"),
+        .help("add a standby that follows this node, using pg_basebackup"),
     Node.new_binding(
         &[C('d')],
         "remove",
         Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
     )
-    .help("remove it and all its data (asks first)"),
+    .help("remove the node and all its data (asks first)"),
     Node.new_binding(
         &[C('i')],
         "SQL",
         Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))),
     )
     .hint(16)
-    .help("run SQL on it"),
+    .help("run SQL on the node"),
     Node.new_binding(&[C('$')], "shell", Send(crate::panels::shell::open))
         .hint(11)
-        .help("a shell on it, or on the node of a lesson's step; Ctrl-] leaves the shell running"),
+        .help("open a shell on this node, or on the node that the lesson needs; Ctrl-] leaves the shell running"),
     Node.new_binding(&[C('Y')], "why", Send(WhyWindow::open))
         .offers(&["why"])
-        .help("why a node is broken: the evidence, and the commands that fix it"),
+        .help("explain why a node is broken, with the evidence and the commands that fix it"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
-        .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
+        .help("show and explain the configuration lines that differ from PostgreSQL's defaults"),
     Node.new_binding(
         &[C('L')],
         "logs",
@@ -130,7 +130,7 @@ pub const TABLE: &[KeyBinding] = &[
         "find",
         Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))),
     )
-    .help("its server log, filtered"),
+    .help("show and filter the server log"),
     Rule.new_binding(&[C('S')], "rule", Action(cycle_sync_standby_rule))
         .hint(6)
         .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
@@ -150,7 +150,7 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('w')], "writer", Open(|_, _| Ok(Box::new(WriterWindow { line: 0 }))))
         .hint(7)
         .offers(&["clients", "rate", "commit"])
-        .help("the writer's clients, rate and commit level"),
+        .help("set the writer's clients, rate and commit level"),
     Writes
         .new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m))))
         .help("pause or resume the writer"),
@@ -161,39 +161,39 @@ pub const TABLE: &[KeyBinding] = &[
     Writes
         .new_binding(&[C('r')], "trace", Action(|_, _| Ok(TraceCommand::Commit.into())))
         .hint(8)
-        .help("trace one commit: its sequence diagram with measured times; ↓ steps through the arrows"),
+        .help("trace one commit as a sequence diagram with measured times; ↓ steps through the arrows"),
     Writes
         .new_binding(
             &[C('!')],
             "burst",
             Action(|_, _| Ok(WorkloadCommand::Write(100).into())),
         )
-        .help("a burst of 100 writes"),
+        .help("send a burst of 100 writes"),
     Writes
         .new_binding(&[C('v')], "verify", Action(|_, _| Ok(Command::VERIFY)))
         .hint(10)
-        .help("read every node: which acknowledged writes are lost or stranded"),
+        .help("read every node to see which acknowledged writes are lost or stranded"),
     Writes
         .new_binding(
             &[C('T')],
             "client",
             Open(|_, _| Ok(Box::new(ClientWindow { scrolled_back: 0 }))),
         )
-        .help("what one client sent, and what came back, with any warnings"),
+        .help("show what one client sent and received, including warnings"),
     Writes
         .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
-        .help("the last verdict, node by node: present, missing, stranded"),
+        .help("show the last verdict: the writes present, missing or stranded on each node"),
     Writes
         .new_binding(&[C('G')], "copies", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "conflict-policy"])
-        .help("the rows that groups share: compare them, create a conflict, resolve it"),
+        .help("compare the rows that groups share, and create or resolve a conflict"),
     Writes
         .new_binding(
             &[C('D')],
             "watch",
             Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))),
         )
-        .help("watch a query: its rows on every server side by side, with differences marked; or stop watching"),
+        .help("watch a query's rows on all servers side by side, with differences marked; or stop watching"),
     Lesson
         .new_binding(&[C(' '), C('.')], "next", Send(next_step))
         .continuing_lesson()
@@ -204,10 +204,10 @@ pub const TABLE: &[KeyBinding] = &[
             "answer",
             Send(|_, _| Err("there is no question to answer".to_owned())),
         )
-        .help("answer the lesson's question; while one is open, 1 does that too"),
+        .help("answer the lesson's question; 1 also answers while a question is open"),
     Lesson
         .new_binding(&[C('H')], "hint", Send(show_next_hint))
-        .help("a hint, if the lesson has one for this step"),
+        .help("show a hint, if the lesson has one for this step"),
     Lesson
         .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
         .help("go back to the previous text"),
@@ -217,7 +217,7 @@ pub const TABLE: &[KeyBinding] = &[
             "chapter",
             Send(|m, _| running_lesson(m).and(Err("there is no chapter after this one".into()))),
         )
-        .help("to the start of this chapter, or to the next one; the cluster is rebuilt to that point"),
+        .help("go to the start of this chapter or the next; the cluster is rebuilt to that point"),
     Lesson
         .new_binding(&[C('A')], "autoplay", Send(toggle_autoplay))
         .help("toggle autoplay: the lesson continues after a reading pause; questions always wait"),
@@ -226,10 +226,10 @@ pub const TABLE: &[KeyBinding] = &[
         .help("slower or faster autoplay: 0.5 to 4 times the usual reading pace"),
     Lesson
         .new_binding(&[C('C')], "contents", Open(ContentsWindow::open))
-        .help("all steps: finished, current and upcoming; Enter goes to a step"),
+        .help("list the finished, current and upcoming steps; Enter goes to a step"),
     Lesson
         .new_binding(&[C('M')], "recipes", Open(RecipesWindow::open))
-        .help("at the last text: show the extra recipes it mentions"),
+        .help("show the extra recipes mentioned at the end of the lesson"),
     Lesson
         .new_binding(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
@@ -244,16 +244,16 @@ pub const TABLE: &[KeyBinding] = &[
         .help("the next node, entry or line"),
     Navigation
         .new_binding(&[Key::PageUp], "page up", Navigate(|m, v| scroll_by_page(m, v, -1)))
-        .help("a page up; during a lesson, in its text"),
+        .help("page up; during a lesson, scrolls the lesson's text"),
     Navigation
         .new_binding(&[Key::PageDown], "page down", Navigate(|m, v| scroll_by_page(m, v, 1)))
-        .help("a page down; during a lesson, in its text"),
+        .help("page down; during a lesson, scrolls the lesson's text"),
     Navigation
         .new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000)))
         .help("the first one"),
     Navigation
         .new_binding(&[Key::End], "last", Navigate(|m, v| move_cursor(m, v, 10_000)))
-        .help("the last one, and follow new entries"),
+        .help("go to the end, and follow new entries"),
     Navigation
         .new_binding(&[Key::Tab], "next panel", Navigate(|m, v| move_focus(m, v, 1)))
         .help("focus the next panel; where panels share a pane, bring it to the front"),
@@ -266,7 +266,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("maximise the focused panel, or restore it"),
     Navigation
         .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
-        .help("for a projector: one sentence in large letters, and the focused panel"),
+        .help("projector view: show one sentence in large letters, and the focused panel"),
     Navigation
         .new_binding(
             &[C('b')],
@@ -276,19 +276,19 @@ pub const TABLE: &[KeyBinding] = &[
         .help("show the lag graph; if it is shown, switch between bytes and time"),
     Navigation
         .new_binding(&[Key::Enter], "details", Navigate(open_details_or_toggle_zoom))
-        .help("the exact steps behind a journal entry; elsewhere zooms"),
+        .help("show the exact steps behind a journal entry; in other panels, zoom"),
     Navigation
         .new_binding(&[C('g')], "group", Navigate(select_next_group))
         .help("show the next group, if the lab has several"),
     Navigation
         .new_binding(&[Key::Esc], "back", Navigate(close_zoom_or_reset_focus))
-        .help("back out: window, zoom, selection"),
+        .help("close the window, leave zoom, or clear the selection"),
     Navigation
         .new_binding(&[C('J')], "steps", Open(|m, v| Ok(Box::new(StepsWindow::new(m, v)))))
         .help("the exact SQL, file lines and Docker calls behind the last action"),
     Navigation
         .new_binding(&[C('y')], "copy", Send(copy_sql_or_journal_entry))
-        .help("copy the lesson's command or SQL, else the steps of the selected journal entry or last action"),
+        .help("copy the lesson's command or SQL, or else the steps of the selected journal entry or last action"),
     Navigation
         .new_binding(&[C('m')], "mouse", Send(|_, v| Ok(Some(toggle_mouse_capture(v)))))
         .help("release the mouse to select text, or capture it again"),
@@ -310,7 +310,7 @@ pub const TABLE: &[KeyBinding] = &[
         "skip lease",
         Action(|_, _| Ok(PatroniCommand::SkipLease.into())),
     )
-    .help("under Patroni: end a dead leader's lease now, instead of waiting for it"),
+    .help("under Patroni: end a dead leader's lease now, instead of waiting for it to expire"),
     Lab.new_binding(&[C('B')], "heal all", Action(heal_all))
         .hint(8)
         .help("heal everything: thaw, start, restore links, resume replay"),
@@ -332,11 +332,11 @@ pub const TABLE: &[KeyBinding] = &[
     )
     .help("write this cluster as plain Docker Compose files that run without replab"),
     Lab.new_binding(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
-        .help("share the lab with browsers; then shows its address and the list of pairs"),
+        .help("share the lab with browsers; once it is shared, show its address and the list of pairs"),
     Lab.new_binding(&[C('u')], "stuck", Send(report_learner_is_stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
-        .help("all keys and commands, why any key is unavailable, and the glossary"),
+        .help("show all keys and commands, why a key is unavailable, and the glossary"),
     Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw))))
         .help("redraw the screen"),
     Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))

@@ -67,7 +67,7 @@ pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
         } else {
             " Press a to add one."
         };
-        return widgets::draw_placeholder(buf, inner, &format!("No standby follows anything.{advice}"), theme);
+        return widgets::draw_placeholder(buf, inner, &format!("There are no standbys.{advice}"), theme);
     }
 
     if table_lines > 1 {

@@ -221,7 +221,7 @@ fn describe_bookmark(model: Model, bookmark: &Bookmark) -> String {
     let passes_task = earlier_steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
     let position = match &bookmark.chapter {
         _ if script.is_student_copy && passes_task => {
-            "This copy of the lesson has no solutions, so it continues at its first task.".to_owned()
+            "This copy of the lesson has no solutions, so the lesson continues at its first task.".to_owned()
         }
         Some(name) if !earlier_steps.is_empty() => format!("The lab will take you back to the chapter \"{name}\"."),
         _ => "It continues from the top.".to_owned(),

@@ -20,14 +20,6 @@ use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::scroll_from_top;
 use crate::windows::input_line::InputLine;
 
-/// The keys of the start screen.
-const START_KEYS: [(&str, &str); 4] = [
-    ("↑ ↓", "select a lesson, or the sandbox"),
-    ("0 … 9", "select a lesson by its number"),
-    ("Enter", "open it; there, ? lists the lab's keys"),
-    ("q", "quit"),
-];
-
 /// A binding, and why it is unavailable now.
 struct HelpEntry {
     group: &'static str,
@@ -227,7 +219,7 @@ fn start_screen_entries() -> Vec<HelpEntry> {
         help,
         why: None,
     };
-    START_KEYS.map(entry).into()
+    crate::start_menu::KEYS.map(entry).into()
 }
 
 fn command_lines(spec: &CommandSpec, width: usize, theme: &Theme) -> Vec<Line<'static>> {

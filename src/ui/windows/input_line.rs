@@ -39,7 +39,7 @@ impl InputLine {
     }
 
     /// Edits the line; returns false for a key that edits nothing.
-    pub(super) fn key(&mut self, key: Key) -> bool {
+    pub(crate) fn key(&mut self, key: Key) -> bool {
         let (before, after) = self.text.split_at(self.cursor);
         let previous_char = self.cursor - before.chars().next_back().map_or(0, char::len_utf8);
         let next_char = self.cursor + after.chars().next().map_or(0, char::len_utf8);
@@ -66,7 +66,7 @@ impl InputLine {
     }
 
     /// Draws the prompt and then the text, with the cursor.
-    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, prompt: &str, theme: &Theme) {
+    pub(crate) fn draw(&self, buf: &mut Buffer, area: Rect, prompt: &str, theme: &Theme) {
         let (before, after) = self.text.split_at(self.cursor);
         let available = usize::from(area.width).saturating_sub(prose::width(prompt) + 2);
         let mut rest = after.chars();

@@ -27,7 +27,7 @@ impl RecipesWindow {
     pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         let recipes: Vec<&Recipe> = related_recipes(running_lesson(model)?).collect();
         if recipes.is_empty() {
-            return Err("this text names no recipes; a lesson's last text does".to_owned());
+            return Err("there are no recipes here; they come at the end of a lesson".to_owned());
         }
         Ok(Box::new(Self {
             recipes,

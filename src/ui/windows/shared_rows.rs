@@ -43,8 +43,8 @@ pub struct SharedRowsWindow {
 
 impl SharedRowsWindow {
     pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
-        let why =
-            "this group doesn't subscribe to another; `replab up --masters 2` opens a lab with two that share rows";
+        let why = "this group doesn't subscribe to another; `replab up --masters 2` opens a lab with two groups that \
+             share rows";
         model.incoming_subscriptions().next().ok_or(why)?;
         Ok(Box::new(Self::default()))
     }

@@ -40,7 +40,7 @@ pub(super) fn write_course(folder: &Path) {
 
 /// Opens the lesson with this number from the start screen.
 pub(super) fn open_lesson(tab: &Tab, number: &str) {
-    tab.until_text("Sandbox");
+    tab.until_text("Open the sandbox");
     tab.keys(number);
     tab.keys("\r");
     tab.until("the first text", text_number);

@@ -36,18 +36,18 @@ fn a_seat_behaves_like_a_web_page() {
     class.up();
 
     let tab = class.log_in("ada");
-    tab.until_text("Sandbox");
+    tab.until_text("Open the sandbox");
     assert_eq!(tab.browser().eval("bar.firstChild.textContent"), TITLE);
     let permissions = json!({"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]});
     tab.browser().call("Browser.grantPermissions", permissions);
 
     // Once replab has answered a click, it has also redrawn for the window's size, which moves the text.
-    tab.drag_over("Sandbox", 0);
-    tab.until_text("A primary and two standbys");
-    tab.drag_over("Sandbox", 7);
+    tab.drag_over("sandbox", 0);
+    tab.until_text("▸ Open the sandbox");
+    tab.drag_over("sandbox", 7);
     tab.browser().screenshot("page-selection");
-    assert_eq!(tab.browser().eval("term.getSelection()"), "Sandbox");
-    until_clipboard_has(&tab, "Sandbox");
+    assert_eq!(tab.browser().eval("term.getSelection()"), "sandbox");
+    until_clipboard_has(&tab, "sandbox");
 
     open_lesson(&tab, "1");
     tab.until_text("111 * 111");

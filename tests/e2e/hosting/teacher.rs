@@ -85,7 +85,7 @@ fn a_new_password_ends_only_that_students_sessions() {
     class.up();
     let [ada, ben] = ["ada", "ben"].map(|name| class.log_in(name));
     open_lesson(&ada, "2");
-    ben.until_text("Sandbox");
+    ben.until_text("Open the sandbox");
 
     let list = fs::read_to_string(class.file("students.csv")).unwrap();
     let list = list.replace(&password_of("ben"), "another-1") + "jürgen;pw-jm-1234\n";
@@ -94,6 +94,6 @@ fn a_new_password_ends_only_that_students_sessions() {
     ben.log_in(&class.url(), "ben", &password_of("ben"));
     ben.until_text("Invalid username or password");
     ben.submit_login("ben", "another-1");
-    ben.until_text("Sandbox");
+    ben.until_text("Open the sandbox");
     finish_quiz(&ada, "2");
 }

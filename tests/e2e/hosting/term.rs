@@ -102,6 +102,14 @@ fn until_total(tab: &Tab, total: &str) {
     tab.until_text(&format!("You have {total} points"));
 }
 
+/// Looks for a text beside this lesson in the start screen's list, and goes back.
+fn until_listed(tab: &Tab, number: &str, text: &str) {
+    tab.until_text("Open the sandbox");
+    tab.keys(number);
+    tab.until_text(text);
+    tab.keys("\x7f");
+}
+
 fn resume(tab: &Tab, number: &str) {
     tab.keys(number);
     tab.keys("\r");
@@ -203,7 +211,7 @@ fn restore_without_owners(term: &Term) {
     term.assert_grades();
     let ada = term.log_in("ada");
     until_total(&ada, "7 of 7");
-    ada.until_text("1 of 1 played");
+    until_listed(&ada, "76", "1 of 1 played");
     answer_first_question(&ada, "1");
     term.assert_grades();
 }
@@ -228,7 +236,7 @@ fn files_of_the_last_release_keep_their_progress_and_grades() {
 
     assert_eq!(grade(&class), json!([["ada", 4]]));
     let ada = class.log_in("ada");
-    ada.until_text("4/4 pts");
+    until_listed(&ada, "1", "4/4 pts");
     open_lesson(&ada, "1");
     ada.keys("q");
     ada.until_text("Quit?");

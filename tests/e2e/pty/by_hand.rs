@@ -224,7 +224,7 @@ const FULL_DISK: &[Detour] = &[
                 "p",
                 r#"psql -c "SELECT pg_copy_physical_replication_slot('s1', 'saved'), pg_drop_replication_slot('s1')""#,
             ),
-            Sees("The slot of s1 has been dropped"),
+            Sees("s1's slot has been dropped"),
             Shell(
                 "p",
                 r#"psql -c "SELECT pg_copy_physical_replication_slot('saved', 's1'), pg_drop_replication_slot('saved')""#,

@@ -79,13 +79,9 @@ fn suspend_and_resume() {
         let blamed = [
             "is presumed dead",
             "no longer connected",
-            "isn't responding to SQL",
-            "isn't responding,",
-            "isn't responding:",
             "has not answered",
             "not connected",
             "isn't responding",
-            "does not answer",
             "Replication from s",
         ];
         assert!(!blamed.iter().any(|word| text.contains(word)), "{how}: {text}");
@@ -102,14 +98,14 @@ fn start_screen_suspends_and_resumes() {
     };
 
     let mut terminal = Terminal::start_as_job(&env, &[], SMALL);
-    terminal.until_text("Sandbox");
+    terminal.until_text("Open the sandbox");
     terminal.keys("\x1a");
     until_state(terminal.pid(), |state| state == 'T');
     terminal.until_text("replab is stopped");
     terminal.assert_restored();
     terminal.resume();
     terminal.until_raw_mode();
-    terminal.until_text("Sandbox");
+    terminal.until_text("Open the sandbox");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
     terminal.assert_restored();
@@ -123,7 +119,7 @@ fn suspend_is_ignored_without_job_control() {
     };
 
     let mut terminal = Terminal::start(&env, &[], SMALL);
-    terminal.until_text("Sandbox");
+    terminal.until_text("Open the sandbox");
     terminal.keys("\x1a");
     terminal.until_text("replab can't be suspended here");
     terminal.keys("\x1b[B\r");

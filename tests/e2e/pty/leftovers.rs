@@ -18,7 +18,7 @@ fn cleaned(env: &TestEnv) -> String {
 /// The start screen lists leftovers last, and Enter removes them.
 fn cleaned_from_the_menu(env: &TestEnv) -> String {
     let mut terminal = Terminal::start(env, &[], SMALL);
-    terminal.until_text("Sandbox");
+    terminal.until_text("Open the sandbox");
     terminal.keys("\x1b[F");
     terminal.until_text("Remove leftovers of earlier labs");
     terminal.keys("\r");

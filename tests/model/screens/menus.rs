@@ -1,14 +1,10 @@
-//! Lists, windows and the start screen.
+//! Lists and windows.
 
 use insta::assert_snapshot;
-use ratatui::Terminal;
-use ratatui::backend::TestBackend;
 use replab_model::Lab;
 use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::Tone;
 use replab_ui::input::bindings::TABLE;
-use replab_ui::input::keys::{Intent, Key, KeyInput};
-use replab_ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
+use replab_ui::input::keys::{Intent, Key};
 use replab_ui::view::{Panel, View};
 use replab_ui::windows::command::CommandWindow;
 use replab_ui::windows::command_list::CommandList;
@@ -25,7 +21,7 @@ use replab_ui::windows::sql::SqlWindow;
 use replab_ui::windows::steps::StepsWindow;
 use replab_ui::windows::writer::WriterWindow;
 
-use super::{both, picture, press, text, view, with};
+use super::{both, picture, press, view, with};
 use crate::support::models::name;
 
 /// The step list reveals no answers.
@@ -211,121 +207,5 @@ fn small_and_zoomed() {
             format!("zoom_{panel:?}"),
             picture(&crate::support::models::frozen(), &view, (100, 30))
         );
-    }
-}
-
-fn menu() -> StartMenu {
-    let entry = |opens, group: &str, number, title: &str, line: &str| MenuEntry {
-        target: opens,
-        group: group.into(),
-        number,
-        title: title.into(),
-        line: line.into(),
-        minutes: number.map(|n| n + 5),
-        points: None,
-        done: number == Some(1),
-        on_path: (number == Some(1)).then_some((1, 13)),
-        missing: None,
-    };
-    StartMenu {
-        course: None,
-        entries: vec![
-            entry(
-                MenuTarget::Sandbox,
-                "Sandbox",
-                None,
-                "A primary and two standbys",
-                "writes flow; break what you like",
-            ),
-            entry(
-                MenuTarget::Lesson("01".into()),
-                "Basics",
-                Some(1),
-                "First steps",
-                "a write travels: sent, write, flush, replay",
-            ),
-            entry(
-                MenuTarget::Lesson("03".into()),
-                "Basics",
-                Some(3),
-                "Read replicas",
-                "a standby may be stale; how stale, measured",
-            ),
-            entry(
-                MenuTarget::Lesson("10".into()),
-                "Asynchronous and synchronous",
-                Some(10),
-                "Freeze is not crash",
-                "a frozen standby blocks commits until the primary gives up on it",
-            ),
-            entry(
-                MenuTarget::Leftovers,
-                "Left by earlier labs",
-                None,
-                "lab ab12cd34, 3 containers",
-                "its replab is gone; Enter removes it",
-            ),
-        ],
-        selected: 2,
-        notes: vec![(
-            Tone::Warn,
-            "no Docker engine answers: labs run as local processes. `replab doctor` says more".into(),
-        )],
-        machine: "PostgreSQL 18.6 · docker · postgres:18".into(),
-        typed: String::new(),
-    }
-}
-
-#[test]
-fn the_start_screen() {
-    for size in crate::readable::SIZES {
-        let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
-        terminal
-            .draw(|frame| replab_ui::start_menu::render(frame, &menu(), &view()))
-            .unwrap();
-        assert_snapshot!(
-            format!("start_{}x{}", size.0, size.1),
-            text(terminal.backend().buffer())
-        );
-    }
-
-    let mut menu = menu();
-    let press = |menu: &mut StartMenu, key| menu.handle_input((80, 24), &KeyInput::Key(key));
-    assert_eq!(press(&mut menu, Key::Home), None);
-    assert_eq!(
-        press(&mut menu, Key::Enter),
-        Some(StartIntent::Open(MenuTarget::Sandbox))
-    );
-    for (keys, picked) in [("10", 3), ("3", 2), ("01", 1), ("7", 1), ("03", 2)] {
-        keys.chars().for_each(|key| drop(press(&mut menu, Key::Char(key))));
-        assert_eq!(menu.selected, picked, "{keys}");
-        press(&mut menu, Key::Other);
-    }
-
-    assert_eq!(press(&mut menu, Key::Char('q')), Some(StartIntent::Quit));
-    assert_eq!(press(&mut menu, Key::Esc), None, "that leaves windows, not the program");
-    assert_eq!(press(&mut menu, Key::Char('?')), Some(StartIntent::Help));
-    let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
-    terminal
-        .draw(|frame| replab_ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE))))
-        .unwrap();
-    assert_snapshot!("start_help_80x24", text(terminal.backend().buffer()));
-}
-
-/// The selected entry's description is fully visible at any length and width.
-#[test]
-fn the_picked_entry_is_explained_in_full() {
-    let mut menu = menu();
-    let long = "A standby that is frozen counts as connected, so commits wait for it until the primary gives up on it, \
-                a minute later: a killed one is replaced at once.";
-    for (picked, size) in (0..menu.entries.len()).flat_map(|n| [(80, 24), (120, 30), (160, 45)].map(|size| (n, size))) {
-        (menu.selected, menu.entries[picked].line) = (picked, long.to_owned());
-        let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
-        terminal
-            .draw(|frame| replab_ui::start_menu::render(frame, &menu, &view()))
-            .unwrap();
-        let shown = text(terminal.backend().buffer());
-        let words: Vec<&str> = shown.split_whitespace().collect();
-        assert!(words.join(" ").contains(long), "{size:?}\n{shown}");
     }
 }

@@ -269,7 +269,7 @@ fn write_metrics_name_their_time_and_server() {
     .into();
     let drawn = flatten(&picture(&model, &view(), (80, 24)));
     assert!(
-        drawn.contains("Read at 03:12: ✖ Two primaries. Keep p: 7 acknowledged writes of s1 are lost"),
+        drawn.contains("Read at 03:12: ✖ Two primaries. Keep p: 7 acknowledged writes on s1 are lost"),
         "{drawn}"
     );
     let drawn = picture(&crate::support::models::killed(), &view(), (80, 24));

@@ -19,7 +19,8 @@ const RELOAD_IF_SEAT_IS_PENDING: &str =
     "if (location.pathname.includes('/spawn-pending/') && performance.now() > 30000) location.reload()";
 pub const CTRL_V: &str = "\x16";
 /// What a terminal would send for a key, the key's name and code in a browser, and its modifiers (2 is Ctrl).
-const SPECIAL_KEYS: [(&str, &str, u32, u32); 6] = [
+const SPECIAL_KEYS: [(&str, &str, u32, u32); 7] = [
+    ("\x7f", "Backspace", 8, 0),
     (CTRL_V, "v", 86, 2),
     ("\r", "Enter", 13, 0),
     ("\t", "Tab", 9, 0),
@@ -37,7 +38,7 @@ impl Tab {
     pub fn new(wrapper: &[&str]) -> Self {
         let mut browser = Browser::start_through(wrapper, WINDOW);
         browser.call("Security.setIgnoreCertificateErrors", json!({"ignore": true}));
-        // The browser aborts loading the scripts of the hub's own pages when another test changes the machine's networks.
+        // The browser aborts loading the scripts of the hub's own pages when a starting seat changes the machine's networks.
         // A seat's page has all its scripts inline.
         browser.ignore_errors_under("/hub/");
         Self(RefCell::new(browser))
@@ -51,7 +52,7 @@ impl Tab {
     pub fn open(&self, url: &str) {
         let mut browser = self.browser();
         browser.eval("window.isEarlierPage = true");
-        // The browser gives up on a page when another test changes the machine's networks.
+        // The browser gives up on a page when one of the class's containers changes the machine's networks.
         wait_until("the networks stay the same while a page loads", || {
             let navigation = browser.call("Page.navigate", json!({"url": url}));
             println!("{url}: {navigation}");
@@ -176,7 +177,7 @@ impl Tab {
 
     /// Leaves the start screen for the seat's shell, and types a command there.
     pub fn run_in_shell(&self, command: &str) {
-        self.until_text("Sandbox");
+        self.until_text("Open the sandbox");
         self.keys("q");
         self.until_text("student@");
         self.keys(&format!("{command}\r"));

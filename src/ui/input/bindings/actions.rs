@@ -66,7 +66,7 @@ pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command>
     let name = node.name.clone();
     let Some(upstream) = topology::upstream(node).cloned() else {
         return Err(format!(
-            "{name} has no upstream: select a standby, x cuts its link to its upstream"
+            "{name} has no upstream: select a standby, then press x to cut its upstream link"
         ));
     };
 
@@ -86,7 +86,7 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     let name = node.name.clone();
     if node.is_at_recovery_target() {
         return Err(format!(
-            "{name} is at its recovery target: resuming would make it a primary. p promotes it"
+            "{name} is at its recovery target, so resuming would make it a primary. p promotes it"
         ));
     }
 
@@ -189,7 +189,7 @@ pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
     }
 
     let why = if script.fatal_step_index().is_some() {
-        "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
+        "the lesson stopped because a step failed. [ rebuilds the cluster, X leaves the lesson"
     } else if script.is_over() {
         "the lesson is over; X leaves it, and the lab stays"
     } else if matches!(script.progress, StepProgress::Asking(_)) {

@@ -29,7 +29,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
 
     if view.past.is_some() && waits_for_keys {
         return vec![Line::styled(
-            "past state: the keys below seek in time, not in the lesson",
+            "This is a replay. The keys below move through it.",
             theme.dim,
         )];
     }

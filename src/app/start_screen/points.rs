@@ -33,7 +33,7 @@ pub(super) fn add_points(
         entry.points = Some((points.on_time, max_points));
         if points.all > points.on_time {
             let late = count_with_noun((points.all - points.on_time).into(), "point");
-            entry.line += &format!(" You earned {late} after the due date.");
+            entry.summary += &format!(" You earned {late} after the due date.");
         }
     }
 

@@ -1,0 +1,201 @@
+//! The start screen's pages and keys, with the built-in lessons.
+
+use insta::assert_snapshot;
+use proptest::prelude::*;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+use replab_model::cluster::journal::Tone;
+use replab_scenario::course::BUILT_IN;
+use replab_ui::input::bindings::TABLE;
+use replab_ui::input::keys::{Key, KeyInput};
+use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartIntent, StartMenu, render};
+use replab_ui::view::View;
+use replab_ui::windows::help::HelpWindow;
+
+use super::{text, view, with};
+use crate::readable::{SIZES, words};
+
+const SMALL: (u16, u16) = (80, 24);
+
+/// The learner has played the first four lessons, of which three are on the core path.
+fn menu() -> StartMenu {
+    let mut menu = StartMenu {
+        machine: "Nodes run as local processes (PostgreSQL 18.6).".into(),
+        notes: vec![(Tone::Warn, "Can't use Docker: Permission denied (os error 13).".into())],
+        ..StartMenu::default()
+    };
+    for (lesson, file) in BUILT_IN.lessons.iter().zip(BUILT_IN.read_for_listing().unwrap()) {
+        let target = MenuTarget::Lesson(lesson.source.clone());
+        menu.lessons.push(MenuEntry {
+            group: lesson.part.clone(),
+            number: Some(lesson.number),
+            cluster: Some(file.topology),
+            minutes: file.minutes,
+            result: (lesson.number <= 4).then(|| "done 2026-12-01, 2 of 3 questions right".into()),
+            is_core: lesson.is_core,
+            is_drill: file.script.drill.is_some(),
+            ..MenuEntry::new(target, file.script.title, file.script.summary)
+        });
+    }
+
+    menu.home = vec![
+        MenuEntry::new(
+            menu.next_lesson().unwrap().target.clone(),
+            "Continue",
+            "The next lesson",
+        ),
+        MenuEntry::new(MenuTarget::Page(Page::Drills), "Drills", "Find a fault"),
+        MenuEntry::new(MenuTarget::Page(Page::Lessons), "Browse", "All lessons"),
+    ];
+    menu
+}
+
+fn draw_with(menu: &StartMenu, view: &View, (columns, rows): (u16, u16)) -> String {
+    let mut terminal = Terminal::new(TestBackend::new(columns, rows)).unwrap();
+    terminal.draw(|frame| render(frame, menu, view)).unwrap();
+    text(terminal.backend().buffer())
+}
+
+fn draw(menu: &StartMenu, size: (u16, u16)) -> String {
+    draw_with(menu, &view(), size)
+}
+
+fn press(menu: &mut StartMenu, key: Key) -> Option<StartIntent> {
+    menu.handle_input(SMALL, &KeyInput::Key(key))
+}
+
+fn after_typing(menu: &StartMenu, keys: &str) -> StartMenu {
+    let mut menu = menu.clone();
+    for key in keys.chars() {
+        assert_eq!(press(&mut menu, Key::Char(key)), None, "{keys}");
+    }
+    menu
+}
+
+#[test]
+fn pages() {
+    let menu = menu();
+    for size in SIZES {
+        assert_snapshot!(format!("home_{}x{}", size.0, size.1), draw(&menu, size));
+    }
+    for (name, keys, size) in [
+        ("lessons", "3", SMALL),
+        ("drills", "j ", SMALL),
+        ("result", "3", (160, 45)),
+        ("cascade", "/cascading", (120, 30)),
+        ("regions", "31", (160, 45)),
+    ] {
+        assert_snapshot!(name, draw(&after_typing(&menu, keys), size));
+    }
+    assert_snapshot!("help", draw_with(&menu, &with(HelpWindow::new(TABLE)), SMALL));
+}
+
+#[test]
+fn each_lesson_is_shown_whole_and_opened_by_its_number() {
+    let menu = menu();
+    for lesson in &menu.lessons {
+        let mut menu = after_typing(&menu, &lesson.number_label());
+        let shown = words(&draw(&menu, SMALL));
+        assert!(
+            shown.contains(&lesson.title) && shown.contains(&lesson.summary),
+            "{shown}"
+        );
+        assert_eq!(
+            press(&mut menu, Key::Enter),
+            Some(StartIntent::Open(lesson.target.clone()))
+        );
+    }
+}
+
+#[test]
+fn released_keys_keep_working() {
+    let mut menu = menu();
+    for (keys, number) in [
+        ("8", 8),
+        ("103", 3),
+        ("99", 9),
+        ("1j3", 3),
+        ("ll", 6),
+        ("9h", 6),
+        ("9k", 8),
+    ] {
+        assert_eq!(
+            after_typing(&menu, keys).selected_entry().unwrap().number,
+            Some(number),
+            "{keys}"
+        );
+    }
+
+    assert_eq!(press(&mut menu, Key::Esc), None);
+    assert_eq!(press(&mut menu, Key::Char('d')), None);
+    assert_eq!(press(&mut menu, Key::Char('?')), Some(StartIntent::Help));
+    assert_eq!(press(&mut menu, Key::Char('q')), Some(StartIntent::Quit));
+}
+
+#[test]
+fn search_finds_titles_and_summaries() {
+    let menu = menu();
+    for (keys, numbers) in [
+        ("/PG_REWIND", &[22][..]),
+        ("/commit quorum", &[11, 67]),
+        ("/failsafe_mode", &[65]),
+        ("/mysql", &[]),
+    ] {
+        let typed = after_typing(&menu, keys);
+        let found: Vec<u32> = typed
+            .visible_entries()
+            .iter()
+            .filter_map(|entry| entry.number)
+            .collect();
+        assert_eq!(found, numbers, "{keys}");
+
+        let mut at_once = menu.clone();
+        at_once.handle_input(SMALL, &KeyInput::Burst(keys.into()));
+        assert_eq!(at_once.search, typed.search);
+    }
+}
+
+#[test]
+fn escape_goes_back_one_step_and_keeps_the_selection() {
+    let mut menu = after_typing(&menu(), "/haproxy");
+    press(&mut menu, Key::Esc);
+    assert_eq!(menu.visible_entries().len(), BUILT_IN.lessons.len());
+    assert_eq!(menu.selected_entry().unwrap().number, Some(70));
+
+    press(&mut menu, Key::Esc);
+    assert_eq!(menu.selected_entry().unwrap().target, MenuTarget::Page(Page::Lessons));
+}
+
+#[test]
+fn a_click_selects_and_a_second_one_opens() {
+    let mut menu = menu();
+    let row = draw(&menu, SMALL)
+        .lines()
+        .position(|line| line.contains("Find a fault"));
+    let click = KeyInput::Click(10, row.unwrap() as u16);
+
+    menu.handle_input(SMALL, &click);
+    assert_eq!((menu.page, menu.selected), (Page::Home, 1));
+    menu.handle_input(SMALL, &click);
+    assert_eq!(menu.page, Page::Drills);
+}
+
+#[test]
+fn any_input_at_any_size_leaves_an_entry_selected() {
+    let start = menu();
+    let named = [Key::Enter, Key::Esc, Key::Backspace, Key::Down, Key::End, Key::PageUp];
+    let keys = Vec::from_iter("/079hlé ".chars().map(Key::Char).chain(named));
+    let input = prop_oneof![
+        5 => prop::sample::select(keys).prop_map(KeyInput::Key),
+        1 => (0..170_u16, 0..50_u16).prop_map(|(x, y)| KeyInput::Click(x, y)),
+    ];
+
+    proptest!(|(inputs in prop::collection::vec(input, 0..12), size in (0..170_u16, 0..50_u16))| {
+        let mut menu = start.clone();
+        for input in &inputs {
+            menu.handle_input(size, input);
+            prop_assert!(menu.selected_entry().is_some() || menu.visible_entries().is_empty());
+        }
+        draw(&menu, size);
+    });
+}
