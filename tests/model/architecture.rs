@@ -194,10 +194,8 @@ fn lessons_name_panels_and_keys_that_exist() {
             .iter()
             .map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "))
         {
-            for after in text.split("panel ").skip(1).chain(text.split("panels ").skip(1)) {
-                // "the panel that Tab chose" speaks of any.
-                let Some(rest) = after.strip_prefix('*') else { continue };
-                let panel = rest.split('*').next().unwrap_or_default();
+            for (end, _) in text.match_indices("* panel") {
+                let panel = text[..end].rsplit('*').next().unwrap_or_default();
                 named += 1;
                 if !panels.contains(&panel) {
                     wrong.push(format!("{name}: there is no panel {panel}"));

@@ -215,7 +215,7 @@ fn large_print_shows_the_essentials() {
         drawn.lines().nth(3).unwrap().trim().to_owned()
     };
     assert_eq!(reported(&mut model, 0), "WHAT BECAME OF THE WRITES");
-    assert_eq!(reported(&mut model, 2), "COMMITS THAT WAIT: 0");
+    assert_eq!(reported(&mut model, 2), "WAITING COMMITS: 0");
     assert_eq!(
         reported(&mut model, 4),
         "7 ACKNOWLEDGED WRITES ARE MISSING",

@@ -201,7 +201,13 @@ fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
 fn the_last_required_reply_releases_the_commit() {
     use CommitLevel::{Local, Off, On, RemoteApply, RemoteWrite};
     let cases = [
-        ("", On, ["async"; 3], 450, "waited for its own disk, but not for a standby"),
+        (
+            "",
+            On,
+            ["async"; 3],
+            450,
+            "waited for its own disk, but not for a standby",
+        ),
         (
             "FIRST 1 (s1)",
             Off,
@@ -284,7 +290,11 @@ fn a_blocked_commit_names_the_missing_replies() {
             ["", "sync", ""],
             "1 more \"flushed\" reply, from s1 or s3.",
         ),
-        ("ANY 3 (*)", ["", "quorum", ""], "the \"flushed\" replies from s1 and s3."),
+        (
+            "ANY 3 (*)",
+            ["", "quorum", ""],
+            "the \"flushed\" replies from s1 and s3.",
+        ),
         (
             "FIRST 1 (s9)",
             ["async"; 3],

@@ -545,7 +545,8 @@ fn writes_that_wait_for_a_server_name_it() {
 fn commits_of_a_frozen_primary_may_continue_elsewhere() {
     let mut lab = Lab::live(2);
     lab.command_ok("freeze p");
-    let words = "p is frozen: connections stay open, and nothing can commit until p is thawed or a standby is promoted.";
+    let words =
+        "p is frozen: connections stay open, and nothing can commit until p is thawed or a standby is promoted.";
     assert_eq!(lab.model.first_group().describe_rule().text, words);
 }
 

@@ -463,7 +463,9 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     receiver.kill().await.unwrap();
     harness
         .until_true("commits to wait", |m| {
-            m.describe_rule().text.contains("No standby is responding: commits will wait.")
+            m.describe_rule()
+                .text
+                .contains("No standby is responding: commits will wait.")
         })
         .await;
     harness.command("heal").await;

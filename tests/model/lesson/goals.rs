@@ -183,7 +183,10 @@ fn task_fails_when_the_learner_does_what_it_forbids() {
     lab.frozen("s1");
     let failed = lab.script().fatal_step_index().expect("the task has failed");
     let text = lab.script().results[failed].describe(&lab.script().steps[failed]);
-    assert_eq!(text, "the goal was not reached: s1 is frozen, and the task forbids that");
+    assert_eq!(
+        text,
+        "the goal was not reached: s1 is frozen, and the task forbids that"
+    );
 }
 
 #[test]

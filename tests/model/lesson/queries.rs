@@ -320,7 +320,7 @@ fn a_command_that_hangs_ends_the_lesson() {
         lab.wait_ms(seconds * 1_000 - 100);
         assert!(!lab.script().is_over(), "{:?}", lab.details());
         lab.wait_ms(200);
-        let text = format!("`stop s1` has not ended after {seconds} s");
+        let text = format!("`stop s1` has not finished after {seconds} s");
         assert_eq!(
             (lab.details(), lab.script().fatal_step_index()),
             (vec![text.as_str()], Some(0))

@@ -186,12 +186,7 @@ async fn failed_base_backup_keeps_settings(harness: &mut Harness) {
     harness.command("stop p").await;
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
     assert_refused(harness, "rejoin p rebuild", "pg_basebackup: ").await;
-    assert_refused(
-        harness,
-        "rejoin p rebuild",
-        "p's data is unchanged. p stays down",
-    )
-    .await;
+    assert_refused(harness, "rejoin p rebuild", "p's data is unchanged. p stays down").await;
     harness.command("start p").await;
     assert_eq!(
         harness

@@ -370,7 +370,10 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
 /// Whether a sentence says that commits wait now. What begins with a condition speaks of what may come.
 fn claims_blocked_commits(sentence: &str) -> bool {
     let sentence = sentence.trim().to_ascii_lowercase();
-    !sentence.starts_with("if ") && ["commits wait", "commits will wait", "no commit", "nothing can commit"].iter().any(|part| sentence.contains(part))
+    !sentence.starts_with("if ")
+        && ["commits wait", "commits will wait", "no commit", "nothing can commit"]
+            .iter()
+            .any(|part| sentence.contains(part))
 }
 
 fn row<'a>(answer: &'a ServerSnapshot, name: &str) -> Option<&'a Sender> {

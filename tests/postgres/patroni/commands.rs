@@ -57,7 +57,7 @@ async fn type_shown_line(lab: &mut Harness, command: &str) {
 }
 
 async fn shown_patronictl_lines_work(lab: &mut Harness) {
-    // From docs/learning/patroni.md.
+    // From docs/reference/patroni.md.
     let list = shell(lab, "p", "patronictl list | cut -c-73").await;
     assert!(list.contains("| Leader") && list.contains("| Lag"), "{list}");
 

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::extended::is_blessing;
 use crate::runner::all_tests;
 
-const MANUAL_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/learning/why.md");
+const MANUAL_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/findings.md");
 const TABLE_HEADER: &str = "| not reported | lessons and recipes | why |\n|---|---|---|\n";
 
 pub(super) static LIST: LazyLock<List> = LazyLock::new(|| {
@@ -201,6 +201,6 @@ fn manual_lists_the_exceptions() {
     if is_blessing() {
         fs::write(MANUAL_PAGE, format!("{before}{TABLE_HEADER}{expected}\n\n{after}")).unwrap();
     } else {
-        assert_eq!(rows, expected, "REPLAB_BLESS=1 updates docs/learning/why.md");
+        assert_eq!(rows, expected, "REPLAB_BLESS=1 updates docs/reference/findings.md");
     }
 }
