@@ -99,10 +99,10 @@ impl MenuEntry {
         self.number.map_or(String::new(), |number| format!("{number:02}"))
     }
 
-    /// Whether each word of the query is in its number, title, summary or heading, in any case.
-    fn matches(&self, query: &str) -> bool {
+    /// How many of these lower-case words are in its number, title, summary or heading.
+    fn count_matches(&self, words: &[&str]) -> usize {
         let text = format!("{} {} {} {}", self.number_label(), self.title, self.summary, self.group).to_lowercase();
-        query.to_lowercase().split_whitespace().all(|word| text.contains(word))
+        words.iter().filter(|word| text.contains(**word)).count()
     }
 }
 
@@ -144,11 +144,21 @@ impl StartMenu {
         }
     }
 
-    /// The entries of the current page that match the search.
+    /// The entries of the current page. During a search, those that match the most words: "disk full" must find the
+    /// lessons about a disk that is "filling up".
     pub fn visible_entries(&self) -> Vec<&MenuEntry> {
         let mut entries = self.entries_of(self.page);
-        if let Some(search) = &self.search {
-            entries.retain(|entry| entry.matches(&search.text));
+        let query = self
+            .search
+            .as_ref()
+            .map_or(String::new(), |search| search.text.to_lowercase());
+        let words: Vec<&str> = query.split_whitespace().collect();
+        if !words.is_empty() {
+            let most = entries
+                .iter()
+                .map(|entry| entry.count_matches(&words))
+                .fold(1, usize::max);
+            entries.retain(|entry| entry.count_matches(&words) == most);
         }
         entries
     }

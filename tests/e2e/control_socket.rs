@@ -295,7 +295,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     until("A talk");
     until("text 1 of");
     until("now   say Hello one (waiting for Space)");
-    until("next  ask Which of them? (right is 2: that one)");
+    until("next  ask Which of them? (answer 2: that one)");
     let mut screen = Terminal::start(&env, &["notes"], (80, 24));
     screen.until_text("say Hello one");
     screen.until_text("note at text 2  Wait for the class to vote.");

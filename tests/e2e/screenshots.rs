@@ -77,9 +77,13 @@ fn pictures_of_the_main_screens() {
     let env = TestEnv::on(Backend::Docker(18)).expect("a Docker engine");
     let start = |words: &[&str]| Terminal::start_in(&env, &COLOURS, words, SIZE);
 
-    let mut menu = start(&[]);
+    let mut menu = Terminal::start_in(&env, &COLOURS, &[], (80, 24));
     menu.until_text("First steps");
     save(&menu, "screen-start");
+    menu.resize(160, 45);
+    menu.keys("26");
+    menu.until_text("replab play 26");
+    save(&menu, "screen-lessons");
     menu.keys("q");
     menu.exit();
 

@@ -180,13 +180,13 @@ async fn an_election_waits_for_enough_answers(mut harness: Harness) {
 
     // A primary that may still be running isn't fenced for an election that fails.
     harness.command("freeze p").await;
-    assert_refused(&mut harness, "failover", "s1 is missing").await;
+    assert_refused(&mut harness, "failover", "s1 may have the newest writes").await;
     assert_eq!(harness.model().node(&name("p")).unwrap().state, NodeState::Frozen);
     harness.command("thaw p").await;
     wait_for_writes(&mut harness, 100).await;
     assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
     harness.command("kill p").await;
-    assert_refused(&mut harness, "failover", "s1 is missing").await;
+    assert_refused(&mut harness, "failover", "s1 may have the newest writes").await;
     harness.command(DETECT_ONLY_REFUSAL).await;
     harness.command("start p").await;
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
@@ -401,12 +401,7 @@ async fn allowed_loss_lets_the_election_proceed(mut harness: Harness) {
     let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     harness.command("stop s1").await;
     harness.command("kill p").await;
-    assert_refused(
-        &mut harness,
-        "failover",
-        "s1 is missing. `failover allow-loss` continues without them",
-    )
-    .await;
+    assert_refused(&mut harness, "failover", "s1 may have the newest writes").await;
     harness.command("start p").await;
 
     // Automatic failover also waits until loss is allowed.

@@ -190,7 +190,7 @@ async fn external_slots_stay_and_are_reported() {
         harness.command(command).await;
     }
 
-    harness.assert_mentions("s1: backup");
+    harness.assert_mentions("s1's old data: backup");
     harness.close().await;
 }
 

@@ -9,6 +9,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+const LISTS: [&str; 3] = ["/containers/json", "/images/json", "/networks"];
+
 /// It answers as long as the test program lives.
 pub struct EmptyEngine {
     dir: tempfile::TempDir,
@@ -124,7 +126,8 @@ impl MockConfig {
         let path = asked.split([' ', '?']).nth(1).unwrap_or_default();
         let (status, body) = match (path.rsplit('/').next(), self.pull) {
             (Some("version"), _) => ("200 OK", format!(r#"{{"ApiVersion":"{}"}}"#, self.api)),
-            (Some("info"), _) => ("200 OK", "{}".to_owned()),
+            (Some("info" | "volumes"), _) => ("200 OK", "{}".to_owned()),
+            _ if LISTS.iter().any(|list| path.ends_with(list)) => ("200 OK", "[]".to_owned()),
             (Some("create"), Pull::Works) => ("200 OK", self.pulled()?),
             (Some("create"), Pull::Stalls) => return stall(stream),
             _ => ("404 Not Found", r#"{"message":"nothing is here"}"#.to_owned()),

@@ -69,8 +69,11 @@ pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>
 
 fn describe_problem(problem: &RuntimeError, can_run_labs: bool) -> String {
     let RuntimeError { what, why, .. } = problem;
-    let what = if can_run_labs { "use Docker" } else { what };
-    format!("Can't {what}: {why}. Run `replab doctor` for details.")
+    if can_run_labs {
+        format!("Labs run without Docker, because {why}. See `replab doctor`.")
+    } else {
+        format!("Can't {what}: {why}. See `replab doctor`.")
+    }
 }
 
 /// Where no lab can run, what needs no servers comes first.

@@ -87,7 +87,7 @@ fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName) {
 fn report_crash(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
         "a server process on {name} was killed: PostgreSQL is ending all its sessions and recovering. Clients are \
-         warned to expect a rollback, but what was flushed is committed"
+         warned to expect a rollback, but any commit that has reached the disk will survive"
     );
     model.log(EntryKind::Crash(name.clone()), Tone::Bad, text);
     fault_log::record_crash(model, name);

@@ -60,7 +60,7 @@ fn startup_headline(model: Model) -> String {
     let from = if model.shared.source.is_empty() {
         String::new()
     } else {
-        format!(" from {}", model.shared.source)
+        format!(", from {}", model.shared.source)
     };
 
     let groups = match model.shared.group_names.len() {
@@ -68,12 +68,11 @@ fn startup_headline(model: Model) -> String {
         count => format!(" in {}", metrics::plural(count, "group")),
     };
     let servers = metrics::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server");
-    let runtime = if model.shared.runtime.is_empty() {
-        "this machine"
-    } else {
-        &model.shared.runtime
+    let runtime = match model.shared.container_image() {
+        Some(_) => "in containers",
+        None => "on this machine",
     };
-    format!("{servers}{groups} on {runtime}{from}")
+    format!("{servers}{groups} {runtime}{from}")
 }
 
 fn node_line<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {

@@ -102,7 +102,7 @@ fn first_visible_row(rows: &[Row], selected: usize, height: u16) -> usize {
 pub(super) fn draw(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
     let entries = menu.visible_entries();
     if entries.is_empty() {
-        return widgets::line(buf, area, "Nothing matches. Try fewer or shorter words.");
+        return widgets::line(buf, area, "Nothing matches. Try another word, or a shorter one.");
     }
 
     let rows = rows(menu, area);

@@ -49,7 +49,7 @@ impl RuleKind {
     fn word_and_meaning(self) -> (&'static str, &'static str) {
         match self {
             Self::Off => ("off", "asynchronous: wait for no standby"),
-            Self::First => ("FIRST", "the first connected ones in the list"),
+            Self::First => ("FIRST", "connected standbys, in list order"),
             Self::Any => ("ANY", "any in the list"),
         }
     }
@@ -167,7 +167,7 @@ impl Window for RuleWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let foot = "↑↓ line   ←→ change   Space ticks   [ and ] reorder   Enter applies   Esc";
+        let foot = "↑↓ line   ←→ change   Space marks   [ and ] reorder   Enter applies   Esc";
         let whose =
             rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
@@ -209,7 +209,7 @@ impl Window for RuleWindow {
                 _ if !listed => "",
                 RuleKind::Off => "",
                 RuleKind::First if priority <= self.k as usize => "must confirm while it is connected",
-                RuleKind::First => "takes over when one before it disconnects",
+                RuleKind::First => "steps in if an earlier one disconnects",
                 RuleKind::Any => "counts like the others",
             };
 

@@ -123,6 +123,8 @@ fn suspend_is_ignored_without_job_control() {
     terminal.keys("\x1a");
     terminal.until_text("replab can't be suspended here");
     terminal.keys("\x1b[B\r");
+    terminal.until_text("Choose a cluster");
+    terminal.keys("\r");
     terminal.until_text("● live");
     terminal.until_no("can't be suspended");
 

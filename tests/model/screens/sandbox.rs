@@ -438,3 +438,14 @@ fn graphs_take_the_space_of_an_empty_panel() {
         );
     }
 }
+
+#[test]
+fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
+    let mut lab = written("FIRST 1 (s1, s2)", [35_000, 35_000]);
+    lab.state("s1", NodeState::Frozen);
+    lab.state("p", NodeState::Exited(None));
+
+    assert_shows(&lab.model, &view(), &["O failover", "f thaw s1"]);
+    let thaw = Intent::Command("thaw s1".parse().unwrap());
+    assert_eq!(press(&mut view(), &lab.model, Key::Char('f')), [thaw]);
+}

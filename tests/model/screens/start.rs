@@ -139,6 +139,8 @@ fn search_finds_titles_and_summaries() {
         ("/PG_REWIND", &[22][..]),
         ("/commit quorum", &[11, 67]),
         ("/failsafe_mode", &[65]),
+        ("/disk full", &[25, 74, 44]),
+        ("/double charge", &[50]),
         ("/mysql", &[]),
     ] {
         let typed = after_typing(&menu, keys);
@@ -184,7 +186,7 @@ fn a_click_selects_and_a_second_one_opens() {
 fn any_input_at_any_size_leaves_an_entry_selected() {
     let start = menu();
     let named = [Key::Enter, Key::Esc, Key::Backspace, Key::Down, Key::End, Key::PageUp];
-    let keys = Vec::from_iter("/079hlé ".chars().map(Key::Char).chain(named));
+    let keys: Vec<Key> = "/079hlé ".chars().map(Key::Char).chain(named).collect();
     let input = prop_oneof![
         5 => prop::sample::select(keys).prop_map(KeyInput::Key),
         1 => (0..170_u16, 0..50_u16).prop_map(|(x, y)| KeyInput::Click(x, y)),

@@ -362,9 +362,10 @@ pub fn on_poll_result(
             missing_standbys: whom,
         } => {
             let so_far = describe_missing_quorum(have, need);
-            let are = singular_or_plural(whom.len() as u64, "is", "are");
+            let them = singular_or_plural(whom.len() as u64, "it", "them");
             Err(format!(
-                "{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them",
+                "{cost}{so_far}. {} may have the newest writes. Thaw or start {them}, or risk losing those writes with \
+                 `failover allow-loss`",
                 whom.join(" and ")
             ))
         }

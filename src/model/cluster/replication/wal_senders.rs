@@ -188,7 +188,7 @@ impl<'a> Model<'a> {
             ),
             SenderMatch::Ambiguous => format!(
                 "Several connections to {server} are called {name}, and PostgreSQL counts them all. The lab can't \
-                 tell which is the standby {standby}, or which confirmed a commit."
+                 tell which one belongs to {standby}, or which one confirmed a commit."
             ),
             SenderMatch::Own(_) | SenderMatch::None => format!(
                 "A connection to {server} is called {name} and isn't the standby {standby}, but PostgreSQL counts \

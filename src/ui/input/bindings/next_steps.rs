@@ -56,10 +56,15 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
 
     if has_failed(primary) {
         let failover = HandoverCommand::Failover { allow_loss: false }.into();
-        return match check_admission(model, &failover) {
-            Ok(()) => vec![repair_group('O', "failover")],
-            Err(_) => Vec::new(),
-        };
+        let mut steps = Vec::new();
+        if check_admission(model, &failover).is_ok() {
+            steps.push(repair_group('O', "failover"));
+        }
+        // The election may need that standby's answer.
+        if let Some(frozen) = idle_others(model, primary).find(|node| node.is_frozen()) {
+            steps.push(repair('f', "thaw", frozen));
+        }
+        return steps;
     }
 
     if model.primary_may_change() {

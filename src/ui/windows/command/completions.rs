@@ -146,7 +146,7 @@ fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
     let mut rules = vec![("off".to_owned(), "asynchronous: wait for no standby")];
 
     for (kind, help) in [
-        ("first", "the first connected ones in the list"),
+        ("first", "connected standbys, in list order"),
         ("any", "any in the list"),
     ] {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));

@@ -25,8 +25,8 @@ impl TraceClock {
     /// Where the times were taken, and what is missing.
     pub fn description(self) -> &'static str {
         match self {
-            Self::HostRelays => "All times were taken in the relays on this host, on one clock.",
-            Self::SidecarRelays => "All times were taken in the relays of the sidecar, on one clock.",
+            Self::HostRelays => "All times were measured by the relays on this host, using one clock.",
+            Self::SidecarRelays => "All times were measured by the relays in the sidecar, using one clock.",
             Self::ClientRelay => "The links between the nodes are direct, so WAL and replies can't be observed.",
         }
     }
