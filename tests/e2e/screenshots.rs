@@ -81,6 +81,7 @@ fn pictures_of_the_main_screens() {
     menu.until_text("First steps");
     save(&menu, "screen-start");
     menu.resize(160, 45);
+    menu.until_text("Preview");
     menu.keys("26");
     menu.until_text("replab play 26");
     save(&menu, "screen-lessons");
