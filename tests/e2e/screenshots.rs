@@ -77,7 +77,7 @@ fn pictures_of_the_main_screens() {
     let env = TestEnv::on(Backend::Docker(18)).expect("a Docker engine");
     let start = |words: &[&str]| Terminal::start_in(&env, &COLOURS, words, SIZE);
 
-    let mut menu = Terminal::start_in(&env, &COLOURS, &[], (80, 24));
+    let mut menu = Terminal::start_anywhere(&env, &COLOURS, &[], (80, 24));
     menu.until_text("First steps");
     save(&menu, "screen-start");
     menu.resize(160, 45);

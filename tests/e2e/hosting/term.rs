@@ -187,7 +187,7 @@ fn a_term_ends_with_the_expected_grades() {
     solve_task(&ben);
     finish_with_total(&ben, "1 of 7");
     ben.keys("76");
-    ben.until_text("6 points after the due date");
+    ben.until_text("You earned 6 points");
     ben.browser().screenshot("term-start");
     term.assert_grades();
     ben.open(&format!("file://{}", term.class.file("grades/grades.html").display()));
