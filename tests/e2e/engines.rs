@@ -218,8 +218,8 @@ wait_for 'no connection from s1 has reached this host'
 "$0" do 'kill s2' && "$0" do 'start s2'
 wait_for 'no connection from s2 has reached this host'
 iptables -w 10 -D INPUT -i br-+ -p tcp --syn -j DROP
-wait_for 'connections of s1 reach this host again'
-wait_for 'connections of s2 reach this host again'
+wait_for 'connections from s1 are reaching this host again'
+wait_for 'connections from s2 are reaching this host again'
 kill %1
 wait %1
 echo "ended with $?""#

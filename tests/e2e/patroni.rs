@@ -154,5 +154,5 @@ fn pages_workflow_can_play_lessons_in_containers_and_under_patroni() {
     replab.envs(env.env()).current_dir(env.path());
     let output = replab.args(words.split(' ')).args(["30", "68"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    assert!(env.path().join("site/index.html").exists());
+    assert!(env.path().join("target/lessons/index.html").exists());
 }
