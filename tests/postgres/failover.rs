@@ -376,7 +376,7 @@ async fn without_fencing_two_primaries_remain(mut harness: Harness) {
         "{theirs:?} {ours:?}"
     );
     assert_eq!((lost, evaluated.lost), (theirs.acked_only, theirs.acked_only));
-    harness.until_mentioned(&format!("{lost} of p")).await;
+    harness.until_mentioned(&format!("{lost} on p")).await;
     let p: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     let new: u64 = harness.psql(now.as_str(), ROWS).await.parse().unwrap();
     assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
