@@ -418,12 +418,7 @@ async fn client_link_faults(mut harness: Harness) {
     harness.until_true("writes", |m| acked(m) > 20).await;
     let unknown = harness.model().ledger.counts().unknown;
     harness.command("cut client p").await;
-    harness.sync_ledger().await;
-    let held = harness
-        .until("writes that hang", |m| {
-            (m.ledger.counts().pending == 4).then(|| acked(m))
-        })
-        .await;
+    let held = acked_once_all_clients_hang(&mut harness).await;
 
     // A write that passed the relay before the cut may still be running.
     let busy_writers = format!(
@@ -452,12 +447,7 @@ async fn client_link_faults(mut harness: Harness) {
 
     // p does what it is asked, and its answers are lost in transit.
     harness.command("cut p -> client").await;
-    harness.sync_ledger().await;
-    let held = harness
-        .until("answers that don't come", |m| {
-            (m.ledger.counts().pending == 4).then(|| acked(m))
-        })
-        .await;
+    let held = acked_once_all_clients_hang(&mut harness).await;
     harness
         .until_psql("p", "SELECT count(*) FROM replab.writes", &(held + 4).to_string())
         .await;
@@ -599,4 +589,20 @@ async fn traffic_is_counted(mut harness: Harness) {
     let up = link(harness.model()).up.bytes - began.up.bytes;
     assert!(up < 40_000, "{up} bytes of replies");
     harness.close().await;
+}
+
+/// Four pending writes aren't enough: an answer that passed the relay before the cut may not have been read yet.
+async fn acked_once_all_clients_hang(harness: &mut Harness) -> u64 {
+    harness.sync_ledger().await;
+    let last_change = std::cell::Cell::new((acked(harness.model()), harness.model().shared.now));
+    let is_settled = |m: Model| {
+        let (count, since) = last_change.get();
+        if acked(m) != count || m.ledger.counts().pending != 4 {
+            last_change.set((acked(m), m.shared.now));
+            return false;
+        }
+        m.shared.now.ms_since(since) >= 1_000
+    };
+    harness.until_true("writes that hang", is_settled).await;
+    acked(harness.model())
 }
