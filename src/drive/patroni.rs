@@ -1,5 +1,39 @@
-//! A lab under Patroni. `takeover` hands it the running cluster, `observe` and `watchdog` follow it, and `actions`
-//! executes commands. `network` has the links, and `api` and `etcd` are the lab's clients.
+//! Runs a lab under Patroni, which then decides on failovers instead of the lab.
+//!
+//! Each node's Patroni is a *member*. The *leader* is the member that holds the leader key in etcd, and it must keep
+//! renewing the key's *lease*. `api` and `etcd` are the lab's clients for the members' REST APIs and for etcd.
+//!
+//! # Takeover
+//!
+//! The lab creates its cluster as usual, and `takeover` hands it to Patroni without restarting a server. etcd starts
+//! first, then the primary's Patroni, and then those of the standbys, which would exit if they found no cluster in
+//! etcd.
+//!
+//! `runtime/process/services.rs` runs Patroni and etcd. Each process exits when its pipe from replab closes, so none
+//! outlives replab. Each Patroni is started in its node's shell, so its server gets the same address and log as any
+//! other. `watchdog` stands in for a node's watchdog device, and kills the node if Patroni's keepalives stop.
+//!
+//! # Observations and commands
+//!
+//! Roles still come from samples. The leader key, the REST APIs and Patroni's log are further observations (`observe`),
+//! from which `model/cluster/patroni/handovers.rs` measures failovers.
+//!
+//! `model/commands/patroni/managed.rs` replaces or refuses the usual commands that would conflict with Patroni. The
+//! command families are unaware of that module. `actions` executes the replacements and the Patroni commands.
+//!
+//! # Links
+//!
+//! Patroni and etcd advertise the same address to every node, but link faults need a separate address for each pair of
+//! nodes. `network` solves this with `relay/proxy.rs`, which passes a connection to the relay of the node named in the
+//! connection's first bytes, and rewrites etcd's list of members. Patroni's `use_proxies` would avoid that, but Patroni
+//! then can't start without its first host.
+//!
+//! # Example
+//!
+//! `kill p` kills both the leader's server and its Patroni, so nothing renews the lease. When it expires, `observe`
+//! sees the key disappear, and the model starts measuring a failover. s1's Patroni takes the key and promotes its
+//! server. s1 becomes the lab's primary once a sample shows the promotion, and the clients move to it when it passes
+//! the REST API's primary check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,35 @@
-//! Chooses which of a student's attempts at a lesson counts. An attempt that was resumed has several hand-ins, each of
-//! which carries the results of the one before.
+//! Groups a student's hand-ins for a lesson into attempts, and chooses the attempt that counts.
+//!
+//! A *hand-in* is the recording of one lab. An *attempt* is one pass through the lesson, and has several hand-ins if
+//! the student quit and resumed it. `app/progress/tracker.rs` saves a `Bookmark` whenever the chapter or a result
+//! changes, and `Msg::Resume` carries the bookmark into the next lab and its recording. The bookmark holds the results
+//! so far (the *carried* results), and `first_lab`, the ID of the lab in which the attempt began.
+//!
+//! # Scoring
+//!
+//! `score` expects the hand-ins in the order in which they were started.
+//!
+//! 1. Carried results come from a progress file that the student can edit, so they are compared with the attempt's
+//!    earlier hand-ins. If none has the same outcomes, the resumed hand-in keeps its points, but is flagged.
+//! 2. A resumed hand-in joins the attempt with the same `first_lab`. Any other hand-in begins a new attempt, even if
+//!    the student did nothing in it.
+//! 3. Each attempt is represented by its hand-in with the most points, or the latest of those in a tie. The attempt is
+//!    *intact* unless that file is damaged or its lesson was changed.
+//! 4. The `AttemptRule` chooses an attempt. Every rule except `Highest` prefers the intact ones.
+//! 5. For the points that were earned on time, the rule chooses again among the attempts that began by the due date.
+//!    Whatever the first choice has beyond those points counts as late.
+//!
+//! # Invariants
+//!
+//! - If a student has any hand-ins for a lesson, exactly one is marked as counting.
+//! - The points of several hand-ins are never added up, because a resumed hand-in already includes the earlier results.
+//! - An attempt that begins after the due date can't change the points that were earned on time.
+//!
+//! # Example
+//!
+//! A student earns 2 points, quits, resumes, and finishes with 5. Later they start again, and earn 3. These three
+//! hand-ins form two attempts, worth 5 and 3 points. `First` and `Best` give 5. `Last`, the default, gives 3, and flags
+//! the hand-in for the teacher because another attempt scored more.
 
 use std::cmp::Reverse;
 

@@ -1,6 +1,42 @@
-//! What is broken, why, and since when. `health` derives the list of `findings`, each with its symptom and its cause.
-//! `explanation` puts one into words, `status` collects them for `why`, `replab status` and reports, and `journal` reports
-//! them as they come and go. `incident` has the timeline.
+//! Works out what is wrong with each node, why, and since when.
+//!
+//! The evidence consists of samples, logged errors, the lab's own faults and commands, and the wait events and catalogs
+//! that `observe/inspect.rs` reads every two seconds, or every four in an idle lab.
+//!
+//! # Terms
+//!
+//! - A `Symptom` is what can be observed, such as a standby that isn't streaming. `model/cluster/symptom/table.rs`
+//!   defines each symptom's level, grace period and evidence.
+//! - The level is *problem* if something isn't working now, and *warning* if it works but is at risk.
+//! - A `Cause` is the reason for a symptom, such as a logged error, a link fault or a command in progress.
+//! - A `Finding` combines a symptom and its cause with a *subject*: a node, or a part of it such as a slot.
+//! - A `Diagnosis` is a finding that `explanation` has put into words, with the evidence and the next step.
+//!
+//! # The life of a finding
+//!
+//! 1. Each file in `health/` answers one of the questions under "What the lab checks" in `docs/reference/findings.md`.
+//!    It looks for a symptom first, and only then for its cause.
+//! 2. On each tick, `journal` records when each new symptom began, as an `OngoingSymptom` of the node.
+//! 3. Once the symptom has lasted for its grace period, `Model::findings` lists it. The header, `why`, `replab status`
+//!    and reports all read that list, the last three through `status`.
+//! 4. `journal` reports the finding after at least a second, again if its cause changes, and for many symptoms when it
+//!    is over. It leaves out most findings that merely follow from a fault or a command, since those have their own
+//!    entries.
+//!
+//! Findings describe the present. `incident` records what has happened over time, for the timeline.
+//!
+//! # Invariants
+//!
+//! - Findings aren't stored. Each call derives them from the current state of the model.
+//! - A symptom that nothing explains is still listed, with `Cause::Unknown`. Its grace period grows while the machine
+//!   is overloaded, because the overload may be the cause.
+//! - If a server isn't responding, the checks that rely on its last sample are skipped.
+//!
+//! # Example
+//!
+//! After `cut p s1`, s1 has the symptom `NotConnected` with `Cause::LinkFault`. A timeout in its log doesn't change the
+//! cause, because the lab's own fault takes precedence over the errors that it leads to. If p rejects s1's password
+//! instead, the symptom is the same, but the cause is `Cause::Logged`, and `why s1` quotes the error.
 
 pub mod explanation;
 pub mod findings;

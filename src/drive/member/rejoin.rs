@@ -1,9 +1,38 @@
-//! Rejoins a node as a standby: counts the rows that only this node has,
-//! while nothing but the lab can reach it, then rewinds it or rebuilds it.
+//! Turns a former primary or a broken standby into a standby of the current primary, which is called the *source*.
 //!
-//! Meanwhile it never runs as a primary: `standby.signal` is written before its first start, and again after
-//! every program that may remove it (pg_rewind copies its source, which is a primary). To be read it runs as
-//! a standby without an upstream: it replays all of its own WAL, and accepts no connections but the lab's.
+//! Rejoining discards whatever only this node has, so the lab first counts the writer's rows that will be lost.
+//! `model/commands/member/rejoin.rs` validates the command, chooses the source and describes the result.
+//!
+//! # Phases
+//!
+//! 1. **Stop.** If the node is running, the lab tries to read its rows first, because a broken standby may never start
+//!    again. Once the node has stopped, the source runs a checkpoint and creates a slot for it.
+//! 2. **Count.** The node starts as a standby that has no upstream, and accepts only the lab's connections. It replays
+//!    all of its own WAL, its rows are compared with the source's, and it stops again.
+//! 3. **Choose a method** (`RejoinedBy`). If the node has no WAL outside the source's history, it only needs new
+//!    settings (`Straight`). Otherwise `pg_rewind` takes it back to the fork point (`Rewound`). `pg_basebackup`
+//!    replaces its data (`Rebuilt`) if those methods fail, if the data is unusable, or if the histories can't be
+//!    compared.
+//! 4. **Follow.** The node starts, and the rejoin succeeds once it is streaming on the source's timeline.
+//!
+//! `rejoin NODE rebuild` always takes a base backup, and `rejoin NODE rewind` fails instead of falling back to one.
+//!
+//! # Invariants
+//!
+//! - The node is never started as a primary. `standby.signal` is written before its first start, and again after every
+//!   program that may remove it: `pg_rewind` copies its source, which is a primary.
+//! - If the rows can be counted, they are reported (`Milestone::Counted`) before they are discarded. If counting fails
+//!   although the data may be fine, for example because the server was killed, the node stays down with its data
+//!   intact. Only `rejoin NODE rebuild` continues in that case.
+//! - The node's own settings are saved outside the data directory before either program overwrites it.
+//! - A marker file records that `pg_rewind` has started, and is cleared when the data is complete again. A later rejoin
+//!   that finds the marker treats the data as unusable.
+//!
+//! # Example
+//!
+//! p writes 12 rows that never reach s1, and is killed. s1 is promoted to timeline 2. `rejoin p` starts p in isolation,
+//! and reports the 12 rows as stranded. p's WAL continues past the point where timeline 2 forked, so p is rewound. If
+//! it then can't stream because s1 has already removed the WAL that it needs, p is rebuilt, and the journal says why.
 
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;

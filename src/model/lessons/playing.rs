@@ -1,7 +1,50 @@
-//! Advances a lesson after each message, as far as possible. `reader` handles the user's keys.
+//! Plays a lesson: after each message, `advance_lesson` runs its steps until one has to wait.
 //!
-//! Each function that plays a step returns whether the lesson has moved: false means that it waits for the next
+//! `scenario` parses a lesson file into steps (`lessons/script/step.rs`), and dry-runs their commands on a model
+//! without servers (`scenario/flow.rs`). A `Script` holds the steps, their results and the current position. Nothing
+//! here blocks: a function that plays a step returns true if the lesson has moved, or false to wait for the next
 //! message.
+//!
+//! # Terms
+//!
+//! - A lesson is *interactive* while someone is reading it. In a headless run, texts and questions don't wait.
+//! - A *check* waits for a condition (`lessons/condition/quantities.rs`) to hold within a time limit.
+//! - A *turn* is a command that the learner is asked to run. `ui/input/bindings/instructions.rs` finds its key, and
+//!   `model/commands/by_hand.rs` supplies the equivalent shell commands.
+//! - A *task* consists of a text, the steps of the lab's solution, and a *goal*. An interactive lesson skips the
+//!   solution unless the learner asks for it. `goal_queries` polls the goal and its feedback.
+//! - A *jump* resets the cluster, and then runs all steps before its target as in a headless run. `reader` handles
+//!   jumps and the other playback keys.
+//!
+//! # States
+//!
+//! The current step's `StepProgress` begins as `NotStarted`. The other states say what the step is waiting for:
+//!
+//! | state | waiting for |
+//! |---|---|
+//! | `Reading` | a key press, or the end of autoplay's reading time |
+//! | `Asking` | the answer to a question |
+//! | `AwaitingLearner` | the learner to take their turn, or to leave it to the lab |
+//! | `Running` | a command or an SQL statement to finish |
+//! | `Watching` | a condition to hold, or a pause to end |
+//!
+//! A failed step normally ends the lesson, because the remaining texts would be wrong, but a headless run continues
+//! after a failed `expect`. If the learner may have caused the failure, the lesson waits and offers to rebuild the
+//! cluster. `mistakes` also notices when the learner stops or promotes the wrong server.
+//!
+//! # Invariants
+//!
+//! - Playback depends only on the messages and their timestamps, so a recording replays without servers.
+//! - `Script::results` has one entry for each step that has ended, in step order.
+//! - A check isn't evaluated until every responding node has a sample that was taken entirely after the step started.
+//!   It waits for those samples for at most two seconds, or longer on an overloaded machine.
+//!
+//! # Example
+//!
+//! A step with `do = "freeze s1"` and `you = true` waits in `AwaitingLearner`. When the learner enters that command,
+//! the step is `Running` until `Msg::Done` arrives. The same call to `advance_lesson` then starts the next step,
+//! `expect = "waiting >= 4"` with `within = "3s"`. That step stays in `Watching` until the nodes have been sampled
+//! again and four commits are waiting, or until its time is up.
 
 mod actions;
 mod checks;

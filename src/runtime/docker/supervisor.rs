@@ -1,10 +1,45 @@
-//! Controls the server in a node's container, and tracks its state, whoever started it. `node.sh` is the other end.
+//! Controls the server in a node's container, and tracks its state, no matter who started the server.
 //!
-//! A request is a signal to the container's first process. Its answer, and each change of the server's state, is a line
-//! on the container's standard output, which [`super::logs`] passes on. Neither needs a connection of its own.
+//! The container's first process is `node.sh`, and a `Supervisor` is the lab's side of the protocol with that script. A
+//! *request* is a signal to the script. Its answer, and each change of the server's state, is a line on the container's
+//! standard output, which [`super::logs`] passes on. Neither needs a connection of its own.
 //!
-//! A container ends with its server, unless it is held. While it is held, the engine's events say nothing about the
-//! server.
+//! # Holds
+//!
+//! A container normally exits with its server. A *hold* keeps it running without one, for a shell or between the steps
+//! of a rejoin. Holds are counted (`CountedHold`), and the container is released two seconds after the last one ends,
+//! because another program or a start often follows.
+//!
+//! # States
+//!
+//! While a container is held, its server can start and stop without any event from the engine. `States` therefore
+//! tracks the two separately: the container from the engine's events (`watch.rs`), and the server from the lines `up`,
+//! `frozen` and `down`. The node's reported state is the server's, which the container affects in three ways:
+//!
+//! - When the container starts, so does its server, unless the lab has started the container only to hold it.
+//! - When the container exits, a server that was still alive exits with it.
+//! - While the container is paused, a running server counts as frozen.
+//!
+//! Events and lines arrive on different streams, so a line can overtake the container's start event. It is then kept in
+//! `early_report`, and applied after that event.
+//!
+//! # Invariants
+//!
+//! - Only one request is in progress at a time, because `node.sh` remembers only one.
+//! - A signal can be lost, so a request is repeated until it is answered, the container exits, or `ANSWER_TIMEOUT` has
+//!   passed. The script may therefore handle a request twice.
+//! - The script prints the server's state before each answer, so the state is up to date after `Reply::Done`. The
+//!   answer to `Stop` only means that the shutdown was requested.
+//!
+//! # Example
+//!
+//! ```text
+//! the learner             request    node.sh prints       reported state
+//! opens a shell on s1     Hold       up, done hold        (no change)
+//! runs pg_ctl stop                   down 0               Exited(Some(0))
+//! runs pg_ctl start                  up                   Running
+//! closes the shell        Release    up, done release     (no change)
+//! ```
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

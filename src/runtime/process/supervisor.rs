@@ -1,7 +1,35 @@
-//! Tracks a node's server and forwards its log, whoever started it.
+//! Tracks the server of a node that runs as local processes, and forwards its log, no matter who started the server.
 //!
-//! Every server is started through the wrapper in `shell.sh`, and logs to the same file. One that was started in a
-//! shell is no child of this program, so it is found by its lock file, and its exit code is unknown.
+//! Every server is started through the wrapper in `shell.sh`, so it gets the node's address and log file. The
+//! supervisor learns of a server in one of two ways:
+//!
+//! - A server that the lab starts is a *child* process. The supervisor waits for it, and gets its exit code.
+//! - A server that was started in a shell is *adopted*. The supervisor finds it through `postmaster.pid` once it is
+//!   listening, and polls the process until it is gone. Its exit code is unknown, because only the parent gets that.
+//!
+//! # Tasks and states
+//!
+//! One task per node (`spawn_supervisor`) runs until the node is removed. Every 100 ms it forwards new log lines and,
+//! if the node has no server, looks for one to adopt. Code that can't wait for the next poll calls `refresh_state`.
+//!
+//! Each run of a server has its own `Postmaster`, and a second task that waits for it to exit (`supervise`). A
+//! `Postmaster` only ever changes from `Running` to `Exited`. A frozen server counts as running here: `node.rs` tracks
+//! and reports freezing.
+//!
+//! # Invariants
+//!
+//! - A node has at most one running `Postmaster`. Both starting and adopting require the node's `gate` lock, so the
+//!   polling task can't adopt a server that the lab is still starting.
+//! - When a server exits, its last log lines are forwarded first, because they say why. Then the exit is reported, and
+//!   only then does the `Postmaster` change state. A server's exit is therefore reported before the next server's
+//!   start.
+//! - Forwarding the log never waits for the receiver. During a flood, lines are dropped, but state changes are not.
+//!
+//! # Example
+//!
+//! The lab has started s1, and a learner runs `pg_ctl restart` in its shell. The child exits, and the supervisor
+//! reports `Exited(Some(0))`. A later poll finds the new postmaster, adopts it, and reports `Running`. `stop s1` works
+//! on that server as on any other, but its exit is reported as `Exited(None)`.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};

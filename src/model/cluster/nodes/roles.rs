@@ -1,9 +1,43 @@
-//! Who is the primary, who follows whom, and on which history. Samples decide, whoever made the change: a command, a
-//! user in a shell, or another program. A command's result only records the change ahead of the next sample, through
-//! [`set_upstream`] and `promotion::become_primary`.
+//! Derives from samples which node is the primary, which upstream each standby follows, and which history each is on.
 //!
-//! Recordings of earlier versions have no [`Setup`] in their samples. There the commands' results are all that is
-//! known.
+//! Users can change servers from a shell, so the lab can't infer roles from its own commands alone. Each sample has a
+//! `Setup` (`nodes/setup.rs`), in which the server describes itself. Samples in older recordings have none, so their
+//! roles come from commands alone.
+//!
+//! # What is derived
+//!
+//! - A standby's **upstream** comes from `primary_conninfo`. `observe/addresses.rs` knows which node each relay or
+//!   direct address leads to. Any other address is shown as unknown.
+//! - The **lab's primary** is the most recently promoted standby or, while the primary isn't responding, any node that
+//!   starts a new timeline. If the old primary is still running, the cluster has a split brain. If the primary restarts
+//!   as a standby, the role passes to another running primary, if there is one.
+//! - A node's **history** is the chain of timelines that its data belongs to. It comes from a new timeline's fork
+//!   point, and from `backup_label.old`, which shows that `pg_basebackup` or `pg_rewind` was used. A node that becomes
+//!   a primary without starting a timeline diverges under the old timeline number.
+//!
+//! Other modules derive the rest in the same way:
+//!
+//! - A standby's **WAL sender** is identified by its `application_name` (else `cluster_name`, else `walreceiver`) and
+//!   its slot. If several senders share a name and have no slots, none is matched (`replication/wal_senders.rs`).
+//! - A **restored copy** is a new data directory with a `restore_command` and no `standby.signal`
+//!   (`restore/copies.rs`). The node then counts as neither a primary nor a standby.
+//! - The **rule, slots and subscriptions** come from the server's settings and catalogs. `subscribers.rs` reports
+//!   subscriptions that the lab didn't plan.
+//! - A **manual stop** is recognised by the shutdown request in the log of the run that ended (`lifecycle.rs`).
+//!
+//! # Commands and samples
+//!
+//! A command records its result through `set_upstream` and `promotion::become_primary`, so that clients move without
+//! waiting for a sample. While the command runs, and for half a second after it, samples don't override its result,
+//! because they may show an earlier or intermediate state. After that the node is *settled*: samples take precedence,
+//! and `Effect::Upstream` notifies `drive` of a changed upstream.
+//!
+//! # Example
+//!
+//! A user kills p, and runs `pg_ctl promote` in s1's shell. The next sample shows s1 as a primary on timeline 2, which
+//! is recorded as a `SeenPromotion`. The lab waits until the other responding standbys have been sampled since p went
+//! down. It then evaluates the promotion like an election, and makes s1 the lab's primary. If s2 was ahead of s1, the
+//! durability guarantees no longer apply.
 
 mod history;
 mod reports;

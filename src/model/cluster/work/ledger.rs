@@ -1,7 +1,42 @@
-//! The ledger: every write that clients tried and how it was answered, as ranges per client.
+//! The ledger: every write that the lab's clients have tried, its result, and whether it must survive a failover.
 //!
-//! tried = acked + warned + failed + unknown + pending, always. An acknowledged write counts as guaranteed only if the
-//! samples of the primary before and after it show the same synchronous rule active, with no change in progress.
+//! A write is identified by its client and a sequence number, and sets of writes are stored as ranges (`WriteIds`). A
+//! client (`workload/client.rs`) reports each write as `Msg::Tried`, and its result as `Msg::Wrote`. `verify` reads the
+//! rows on all nodes, and `verdict.rs` compares them with the ledger.
+//!
+//! # Results
+//!
+//! A write is *pending* until it has one of the four results in `Ack`: acknowledged, acknowledged with a warning,
+//! failed or unknown. The result is what the client learned, and never depends on a timeout, so a commit that hangs
+//! stays pending.
+//!
+//! # Guarantees
+//!
+//! An acknowledgement doesn't say whether the commit waited for a standby, so `write_results.rs` decides that from the
+//! primary's samples. A write that was acknowledged without a warning is also in at most one of these sets:
+//!
+//! - `fresh` holds it until the primary's next sample. A write that can't have waited for a standby leaves at once.
+//! - It moves to `guaranteed` if the samples before and after it show the same synchronous rule, no change was in
+//!   progress, and no unknown connection could have confirmed it. Patroni's strict mode guarantees it whatever the rule
+//!   is. Otherwise it leaves `fresh` without a guarantee.
+//! - It moves to `open` if another node becomes the primary before that sample. Whether it was guaranteed will then
+//!   never be known.
+//! - It moves from `guaranteed` or `open` to `voided` after an unsafe election, or after an election under a new rule
+//!   that doesn't cover the earlier writes yet (`durability_guarantee.rs`).
+//!
+//! # Invariants
+//!
+//! - `tried = acked + warned + failed + unknown + pending`. Every result belongs to a write that was tried, and no
+//!   write has two. The verdict checks this with `Ledger::is_consistent`.
+//! - A write's result never changes. A write whose guarantee is voided is still acknowledged, and still counts as lost
+//!   if the primary doesn't have it.
+//!
+//! # Example
+//!
+//! Under `FIRST 1 (s1)`, a client's writes 1 to 90 are acknowledged, and the next sample makes them guaranteed. Writes
+//! 91 to 93 are acknowledged too, and then p is killed during write 94, whose result is unknown. A failover to s1
+//! leaves 1 to 90 guaranteed, and moves 91 to 93 to `open`. If s1 is down and `failover allow-loss` promotes s2
+//! instead, the guarantees of all 93 writes are voided.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,23 @@
-//! The verdict: what the rows on the nodes say about the durability guarantees.
+//! The verdict: what the rows on the nodes say about the durability guarantees in the ledger (`ledger.rs`).
 //!
-//! `Broken` means that a guaranteed write was lost, that a failed write is present, or that the ledger is inconsistent.
-//! A loss that the rule allowed, or of writes whose guarantee an unsafe election voided, is reported, and the verdict
-//! stays `Sound`.
+//! An acknowledged write is *lost* if the lab's primary doesn't have it. A lost write is also *stranded* if another
+//! node still has it. Losses are reported separately from the verdict, which only says whether a guarantee was broken:
+//!
+//! - `Broken` means that a guaranteed write was lost, that a failed write is present, or that the ledger is
+//!   inconsistent.
+//! - `Unknown` means that the primary's rows couldn't be read or aren't this lab's, or that no sample shows whether a
+//!   lost write was guaranteed. `verify` also gives this verdict while a promotion is in progress.
+//! - `Sound` covers everything else, including a loss that the settings allowed, and the loss of writes whose guarantee
+//!   an unsafe election voided.
+//!
+//! Clients keep writing while the nodes are read, so `evaluate` takes the ledger from both before and after the
+//! reading. Only writes that were acknowledged before it can count as lost. The guarantees come from the later ledger,
+//! because an election may have voided them in the meantime.
+//!
+//! # Example
+//!
+//! With asynchronous replication, p acknowledges 100 writes, and s1 is promoted with only 90 of them. Ten writes are
+//! lost, and they are stranded if p can still be read. The verdict is `Sound`, because none of them was guaranteed.
 
 use std::collections::BTreeMap;
 

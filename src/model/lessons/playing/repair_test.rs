@@ -1,5 +1,41 @@
-//! Tests a repair once the task's goal holds. The experiments run one at a time, and their results are messages, so a
-//! replay comes to the same verdict without servers.
+//! Tests the learner's repair once a task's goal holds.
+//!
+//! A goal only shows that the symptom is gone. For example, commits also stop hanging if the learner turns synchronous
+//! replication off. A task's `test` therefore lists *experiments*, which act on the cluster to see whether it works.
+//! This module requests them with `Effect::Experiment`. `drive/repair_test/` has one file per experiment, and reports
+//! each result as `Msg::Tested`, so a replay reaches the same outcome without servers.
+//!
+//! # Phases
+//!
+//! 1. Before the task appears, `task_start` requests a *baseline* of the primary's tables, and notes which nodes are
+//!    healthy.
+//! 2. The test starts when the goal holds and the learner is idle. `RepairTest::passed` changes from `None` to
+//!    `Some(0)`, and then counts the experiments that have passed.
+//! 3. The experiments run in the order of the `Experiment` variants. `survives-restart` comes last, because a restart
+//!    repairs some faults. After it, the other experiments run again.
+//! 4. Finally, the goal must hold again within `RECOVERY_MS`.
+//!
+//! The first failure ends the test. In a headless run, the step fails. A learner gets the task back with the reason,
+//! and the test isn't repeated until they have run another command, even one that only reads. A jump past the task
+//! skips both the baseline and the test.
+//!
+//! The learner counts as *idle* when none of their lab or shell commands is running, and a second has passed since the
+//! last one. `drive/shell/activity.rs` guesses a shell's state by looking for prompts in its output, so it can be
+//! wrong.
+//!
+//! # Invariants
+//!
+//! - Only one experiment runs at a time, and none starts until the learner appears to be idle.
+//! - A result counts only for the `QueryRun` that requested it. One that arrives after its step has ended is ignored.
+//! - The goal's readings are discarded after each experiment, because the experiment may have changed the cluster.
+//! - An experiment that the lab couldn't carry out is `Inconclusive`. The test doesn't pass, but the debrief doesn't
+//!   count that against the learner.
+//!
+//! # Example
+//!
+//! With `test = ["commits-wait s1", "survives-restart p s1"]`, the lab freezes s1 and checks that a commit waits,
+//! restarts both servers, and checks a commit again. If the learner set `synchronous_standby_names` only on the
+//! server's command line, the first check passes and the second fails.
 
 use crate::cluster::command::CommandOrigin;
 use crate::cluster::journal::Tone;
