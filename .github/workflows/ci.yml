@@ -10,6 +10,7 @@ jobs:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/setup
       - run: bash .ci/as-root bash .ci/run
+      - run: bash .ci/as-root cargo test --locked --test postgres -- --short
       - if: failure()
         uses: actions/upload-artifact@v7.0.0
         with:

@@ -29,8 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/setup
-      # One case needs a lab in Docker.
-      - run: bash .ci/as-root cargo run --locked --release -- image build
+      - run: bash .ci/as-root cargo build --locked --release
       - run: bash .ci/as-root cargo bench --locked -p replab-benches -- reactions
   macos-lints:
     runs-on: ubuntu-24.04

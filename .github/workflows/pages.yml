@@ -17,9 +17,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      # Most lessons then use this image. Those under Patroni run as processes, so no option may force a runtime.
-      - run: docker pull postgres:18
-      - run: cargo run --release --locked -- course target/lessons
+      # This builds replab, and copies the lessons' recordings with today's texts. No lesson is played on servers.
+      - run: cargo test --release --locked --test postgres -- --short recordings_for_the_manual
+      - run: target/release/replab course target/lessons --from target/tmp/recordings
       - run: PLAYABLE_LESSONS=target/lessons bash .ci/book
       - uses: actions/upload-pages-artifact@v4
         with:

@@ -217,14 +217,12 @@ fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, without_docker)]
 fn application_survives_failover_as_processes() {
     survives_failover(Backend::Process);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn application_survives_failover_in_docker() {
     survives_failover(Backend::Docker(18));
 }

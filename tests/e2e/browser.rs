@@ -40,8 +40,7 @@ fn choose(browser: &mut Browser, choice: usize) {
     browser.click(&format!("article:not([hidden]) .choices li:nth-child({choice}) button"));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["export", "07", "--page", "07.html"]);
@@ -113,8 +112,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     let env = TestEnv::prepared(Backend::Process);
     let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
@@ -143,8 +141,7 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     browser.until("location.href.endsWith('52-survive-one-slow-standby.html')");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn transcripts_and_recipes_fit_a_phone() {
     let env = TestEnv::prepared(Backend::Process);
     let recording =
@@ -176,8 +173,7 @@ fn transcripts_and_recipes_fit_a_phone() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn report_page_shows_verdict_with_steps_collapsed() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["replay", "07", "--headless", "--report", "07.html"]);
@@ -201,20 +197,32 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     browser.until_text("sync_state(s1)");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+/// The first lesson, one with several primaries, and a drill.
+#[lab_test(extended, without_docker)]
+fn pages_of_the_course_open_from_the_index() {
+    open_pages_from_the_index(&["01", "30", "73"]);
+}
+
+#[lab_test(nightly, without_docker)]
 fn each_page_of_the_course_opens_from_the_index() {
+    let numbers: Vec<_> = SHIPPED.iter().map(|(name, _)| &name[..2]).collect();
+    open_pages_from_the_index(&numbers);
+}
+
+fn open_pages_from_the_index(numbers: &[&str]) {
     let env = TestEnv::prepared(Backend::Process);
-    let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
-    run(&env, &["course", "site", "--from", recordings.to_str().unwrap()]);
+    let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
+    run(&env, &[&["course", "site", "--from", recordings], numbers].concat());
     let mut browser = Browser::start((1280, 720));
     browser.open(&url(&env, "site/index.html"));
     browser.screenshot("course");
     let links = browser.eval("[...document.querySelectorAll('.part a')].map((link) => link.href)");
     let links = links.as_array().unwrap();
-    assert_eq!(links.len(), SHIPPED.len());
+    assert_eq!(links.len(), numbers.len());
 
-    for (link, lesson) in links.iter().zip(&replab_scenario::course::BUILT_IN.lessons) {
+    let lessons = replab_scenario::course::BUILT_IN.lessons.iter();
+    let exported = lessons.filter(|lesson| numbers.contains(&&lesson.name[..2]));
+    for (link, lesson) in links.iter().zip(exported) {
         browser.open(link.as_str().unwrap());
         browser.until(PLAYS);
         browser.press("End");
@@ -223,8 +231,7 @@ fn each_page_of_the_course_opens_from_the_index() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -244,8 +251,7 @@ fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn viewers_follow_a_class_through_rewind_and_reconnect() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

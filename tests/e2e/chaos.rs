@@ -157,28 +157,24 @@ fn a_seed_passes_as_processes() {
     seeds_pass(Backend::Process, &["8"]);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, without_docker)]
 fn seeds_pass_as_processes() {
     seeds_pass(Backend::Process, &["17", "18"]);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn seeds_pass_in_docker_17() {
     seeds_pass(Backend::Docker(17), &["6"]);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn seeds_pass_in_docker_18() {
     seeds_pass(Backend::Docker(18), &["5"]);
 }
 
 /// Standbys with a ten-minute replay delay can't catch up in time: the run fails, and so does its saved scenario. Only
 /// slow links are used: a standby reconnects only after replaying, which would fail the run for another reason.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn injected_defect_is_found_and_reproducible() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -201,8 +197,7 @@ fn injected_defect_is_found_and_reproducible() {
 }
 
 /// The signal arrives while faults are active.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn signal_stops_chaos_without_leftovers() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -252,8 +247,7 @@ fn docs_list_every_fault_kind() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn multi_primary_copies_converge() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;

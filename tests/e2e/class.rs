@@ -12,8 +12,7 @@ fn solve(env: &TestEnv, pair: &mut Terminal, task: &str, command: &str) {
     pair.until_text("Finished");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
         return;

@@ -568,8 +568,7 @@ fn check_kept_servers(backend: Backend) {
 }
 
 /// Sequential, because `clean` removes every unowned lab.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn kept_servers_outlive_the_program() {
     check_kept_servers(Backend::Process);
     check_kept_servers(Backend::Docker(18));

@@ -338,8 +338,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
 
 /// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the
 /// class.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn one_notes_terminal_follows_a_whole_class() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -156,8 +156,7 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
 }
 
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn ejected_cluster_archives_and_restores() {
     if !Backend::Docker(18).is_available() || !has_compose() {
         return;
@@ -222,8 +221,7 @@ fn ejected_cluster_archives_and_restores() {
 }
 
 /// One after the other: both use the same ports.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn ejected_cluster_runs_without_replab() {
     // 17 keeps its data in a different directory than 18.
     if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() || !has_compose() {

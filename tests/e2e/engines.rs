@@ -33,16 +33,14 @@ fn assert_played(engine: &str, lessons: &str) {
 }
 
 /// A held container receives all its input, although the engine discards unforwarded data when the connection closes.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn docker_28_plays_the_old_primarys_return() {
     assert_played("docker-28", "22");
 }
 
 /// A remote engine over ssh: only ssh is reachable, no node port is published, and nothing is left on either side. Key
 /// and host errors are reported with the next step.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn an_engine_by_ssh_plays_lessons_that_cut() {
     let script = format!(
         r#"LESSONS='07'
@@ -80,8 +78,7 @@ done"#
 }
 
 /// An interactive lab on a remote engine over ssh leaves nothing behind.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn remote_lab_is_interactive() {
     let Some(_) = run("docker-28-ssh", "true") else { return };
     let env = TestEnv::prepared(Backend::Docker(18));
@@ -111,8 +108,7 @@ while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
 }
 
 /// The same by TCP with certificates; one that the engine doesn't know is refused.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn an_engine_by_tcp_plays_the_old_primarys_return() {
     let script = format!(
         "LESSONS='22'\n{PLAY}\nDOCKER_CERT_PATH=$FAR_KEYS/wrong \"$0\" play 01 --headless --runtime docker\n\
@@ -135,8 +131,7 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
 
 /// Rootless with cgroup v1 there is no freezer, but lesson 10 freezes a node all the same. Containers reach this host
 /// by an address other than their gateway's, where other clients are rejected.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn rootless_podman_5_needs_no_freezer() {
     let script = format!("LESSONS='01 22 10'\n{PLAY}");
     let Some(output) = run("podman-5-rootless", &script) else {
@@ -154,15 +149,21 @@ fn rootless_podman_5_needs_no_freezer() {
 
 /// The present Docker Compose, as a plugin of Docker has it, takes the files of `eject`; the old one does in
 /// `tests/e2e/eject.rs`.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn compose_2_runs_ejected_cluster() {
     let script = r#"set -e
 compose=$(find "$REPLAB_ENGINES/sid/usr" -path '*cli-plugins/docker-compose')
-# The engine has another root: a directory that both see by one name.
-mount --bind "$REPLAB_ENGINES/sid/home" /home
-directory=$(mktemp -d /home/XXXXXX)
-trap 'cd "$directory"/*/ && "$compose" --progress quiet down -v; rm -rf "$directory"' EXIT
+# The engine has another root, so this needs a directory that both see by one name. A new one hides nothing.
+directory=$(mktemp -d /var/tmp/replab-compose.XXXXXX)
+for_engine=$REPLAB_ENGINES/sid$directory
+clean_up() {
+    (cd "$directory"/*/ && "$compose" --progress quiet down -v) || :
+    umount --lazy "$directory"
+    rm -rf "$directory" "$for_engine"
+}
+mkdir "$for_engine"
+mount --bind "$for_engine" "$directory"
+trap clean_up EXIT
 "$0" eject "$directory/replab-ejected" --image replab/postgres:18 --sync 'first 1 (s1, s2)'
 cd "$directory/replab-ejected"
 "$compose" version --short
@@ -203,8 +204,7 @@ trap 'cat "$log"; rm -f "$log"' EXIT
 
 /// A firewall appears under a running lab. It is reported once after a `heal`, once after a `start`, and when it is
 /// removed. It is in the engine's own network, not this machine's.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn late_firewall_is_reported() {
     let script = format!(
         r#"{WAIT}
@@ -248,8 +248,7 @@ echo "ended with $?""#
 /// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from
 /// containers to this host. Published ports still work through its rules, without a listening process, so links fail
 /// while ports don't, and sidecar relays are used.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn podman_5_plays_lessons_with_and_without_a_firewall() {
     let script = format!(
         r#"LESSONS='22'
@@ -278,8 +277,7 @@ LESSONS='07'
 
 /// The template of the first lab is found by the second, and goes with all the rest: there an image takes no labels
 /// from a configuration.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn podman_4_reuses_its_template() {
     // Nothing of this machine's own labs is seen, nor of other tests' templates; and nothing of an earlier run is left.
     let script = format!(

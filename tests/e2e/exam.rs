@@ -99,8 +99,7 @@ fn resent_commit_is_detected_and_confirmed_by_sql() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -131,8 +130,7 @@ fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn standby_accepts_clients_that_a_full_primary_rejects() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -145,8 +143,7 @@ fn standby_accepts_clients_that_a_full_primary_rejects() {
     assert!(report.trials[0].why.contains("to the standby s1"), "{report:?}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn correct_application_passes_all_trials_in_containers() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -157,8 +154,7 @@ fn correct_application_passes_all_trials_in_containers() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn application_must_switch_to_another_primary() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -176,8 +172,7 @@ fn application_must_switch_to_another_primary() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn application_that_gives_up_or_only_reads_fails() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -203,8 +198,7 @@ fn application_that_gives_up_or_only_reads_fails() {
 }
 
 /// It asks for encryption first, as pgx does; then it migrates for a while, and then it writes seldom, by a function.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn slow_application_is_examined_after_its_migrations() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -217,8 +211,7 @@ fn slow_application_is_examined_after_its_migrations() {
     assert_eq!(report.trials[0].metrics.stale_connections, 1, "{report:?}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn unexaminable_application_fails_no_trial() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -255,8 +248,7 @@ fn unexaminable_application_fails_no_trial() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -72,8 +72,7 @@ fn assert_order_with_a_line_is_duplicated(env: &TestEnv) {
     assert_duplicated(env, "--only crash", &retrying(&setup, write, COUNT_ORDERS));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn half_a_transaction_fails_and_check_shows_its_row() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -81,8 +80,7 @@ fn half_a_transaction_fails_and_check_shows_its_row() {
     assert_half_a_transaction_fails(&env);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn duplicates_and_half_transactions_are_found_in_containers() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -98,8 +96,7 @@ fn duplicates_and_half_transactions_are_found_in_containers() {
     assert_duplicated(&env, "--masters 2 --only crash", &script);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn repetition_fails_whatever_statement_carries_it() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -135,8 +132,7 @@ fn repetition_fails_whatever_statement_carries_it() {
     assert_duplicated(&env, "--only crash", &own_database);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn replacing_a_row_again_passes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -164,8 +160,7 @@ fn replacing_a_row_again_passes() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -189,8 +184,7 @@ fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
 }
 
 /// The cancel request waits in the background, as that of pgx does. A write to the standby fails before the fault, too.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn cancel_requests_and_usual_errors_do_not_count() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -211,8 +205,7 @@ fn cancel_requests_and_usual_errors_do_not_count() {
 }
 
 /// As lib/pq does. In the other trials the server is still down at that moment.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn disconnect_catches_a_driver_that_repeats_at_once() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -225,8 +218,7 @@ fn disconnect_catches_a_driver_that_repeats_at_once() {
     assert_duplicated(&env, "--only disconnect", &script);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -275,8 +267,7 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     assert!(trial.why.contains("while its address was stale"), "{trial:?}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn unusable_check_is_a_usage_error_before_the_first_fault() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -316,8 +307,7 @@ fn unreadable_check_is_refused_before_a_server_starts() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn set_constraints_is_no_commit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -326,8 +316,7 @@ fn set_constraints_is_no_commit() {
     assert_duplicated(&env, "--only crash", &retrying(ORDERS, write, COUNT_ORDERS));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn clean_check_settles_identical_writes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -347,8 +336,7 @@ fn clean_check_settles_identical_writes() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn upsert_may_refresh_a_time_since_1970_or_an_ignored_column() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -496,20 +496,17 @@ fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + 
 
 const ALL_TRIALS: [&str; 4] = ["crash", "disconnect", "disconnect", "restart"];
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn verdicts_of_generated_programs_match_plain_sql() {
     assert_verdicts_match_sql(Backend::Process, 1..4, &["disconnect"]);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn verdicts_of_generated_programs_match_plain_sql_with_more_seeds() {
     assert_verdicts_match_sql(Backend::Process, 100..160, &ALL_TRIALS);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn verdicts_of_generated_programs_match_plain_sql_in_containers() {
     assert_verdicts_match_sql(Backend::Docker(18), 200..221, &ALL_TRIALS);
 }

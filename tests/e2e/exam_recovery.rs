@@ -10,8 +10,7 @@ use crate::support::env::{Backend, TestEnv};
 const REQUESTS: &str =
     r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn scheduler_that_never_changes_a_row_again_fails() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -31,8 +30,7 @@ fn scheduler_that_never_changes_a_row_again_fails() {
     assert!(trial.why.contains("no longer changes a row of runs"), "{trial:?}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn migration_during_the_warm_up_restarts_it() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -52,8 +50,7 @@ fn migration_during_the_warm_up_restarts_it() {
     assert!(undisturbed >= 10, "the fault came {undisturbed} s after the migration");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -70,8 +67,7 @@ fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named(
     assert_eq!(trial.metrics.seldom_statements, ["table loose"]);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn lost_search_path_is_named_as_the_cause() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -99,8 +95,7 @@ fn lost_search_path_is_named_as_the_cause() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -132,8 +127,7 @@ fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn temporary_tables_and_refreshed_views_are_no_migration() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

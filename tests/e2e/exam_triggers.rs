@@ -36,8 +36,7 @@ const PROGRAM: &str = r#"set -e; q() { psql -Xq -v ON_ERROR_STOP=1 "$@"; }
     set +e; touch done
     n=0; while n=$((n + 1)); do q tenant -c "INSERT INTO orders VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn valid_statements_and_dumps_succeed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

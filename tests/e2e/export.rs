@@ -117,8 +117,7 @@ fn animation_matches_last_screen_and_duration() {
 }
 
 /// Older players count the seconds from the beginning, and know no exit code.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn legacy_animation_has_the_same_frames() {
     let dir = tempfile::tempdir().unwrap();
     let recording = |version| {

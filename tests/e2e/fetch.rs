@@ -195,8 +195,7 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
 
 /// A kill during the fetch leaves a partial installation. It is never used: once its client has exited, the next lab
 /// removes it and fetches again.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn partial_fetch_is_never_used() {
     let Some(env) = bare_env() else { return };
     let mut child = replab(&env, "hangs", &["up", "--headless"])
@@ -228,8 +227,7 @@ fn partial_fetch_is_never_used() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn pixi_fetches_into_its_own_project() {
     let Some(env) = bare_env_with("pixi", PIXI) else { return };
     let lesson = env.path().join("short.toml").display().to_string();
@@ -243,8 +241,7 @@ fn pixi_fetches_into_its_own_project() {
 }
 
 /// Homebrew changes the machine, so it needs interactive consent.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn homebrew_installs_only_after_a_yes() {
     let Some(env) = bare_env_with("brew", BREW) else { return };
     let lesson = env.path().join("short.toml").display().to_string();
@@ -341,14 +338,12 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn an_ordinary_user_plays_with_apt() {
     an_ordinary_user_plays("/usr/bin:/bin", "apt-get");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn an_ordinary_user_plays_with_micromamba() {
     let there = std::env::split_paths(&std::env::var_os("PATH").unwrap()).find(|dir| dir.join("micromamba").is_file());
     let Some(dir) = there else {

@@ -18,8 +18,7 @@ fn until_read(terminal: &Terminal, text: &str) {
     terminal.until(text, |screen| flatten(screen).contains(text).then_some(()));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn conflict_shows_both_values_and_is_resolved_on_both() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;

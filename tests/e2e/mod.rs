@@ -2,7 +2,6 @@
 
 mod applications;
 mod browser;
-mod cases;
 mod chaos;
 mod class;
 mod cli;
@@ -23,7 +22,7 @@ mod masters;
 mod options_and_limits;
 mod own_course;
 mod patroni;
-mod pty;
+pub mod pty;
 mod reachability;
 mod readme;
 mod released;
@@ -37,3 +36,4 @@ mod shell;
 mod shipped;
 mod summaries;
 mod testdb;
+mod workflows;

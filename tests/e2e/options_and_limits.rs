@@ -113,8 +113,7 @@ fn viewers_leave_files_for_the_lab_under_a_soft_limit_of_256() {
     viewers_leave_files_for_the_lab("ulimit -S -n 256");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn viewers_leave_files_for_the_lab_under_a_hard_limit_of_256() {
     viewers_leave_files_for_the_lab("ulimit -n 256");
 }

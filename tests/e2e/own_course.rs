@@ -64,8 +64,7 @@ fn new_writes_a_lesson_and_a_course_and_never_overwrites() {
     assert_prints(&env, &["new", "notes.txt"], 2, "ends in .toml");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn the_new_lesson_plays_as_it_is() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -114,8 +113,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     assert!(terminal.exit() == 0 && !marker.exists());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -180,8 +178,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     assert!(played(&["list", "--json"]).is_empty() && !env.dirs().state.join("progress.json").exists());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn pages_have_the_title_language_and_direction_of_their_course() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

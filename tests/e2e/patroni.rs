@@ -43,8 +43,7 @@ fn options_that_patroni_cannot_have_are_refused() {
     assert!(env.lab_dirs_are_empty());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn programs_are_fetched_only_for_a_lab_that_needs_them() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -74,8 +73,7 @@ fn programs_are_fetched_only_for_a_lab_that_needs_them() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn patroni_and_etcd_end_with_a_killed_replab() {
     let _turn = lock_leftovers();
     let Some(env) = TestEnv::on(Backend::Patroni(INSTALLED)) else {
@@ -135,9 +133,8 @@ fn installed_patroni_is_used_only_if_it_can_reach_etcd() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
-fn pages_workflow_can_play_lessons_in_containers_and_under_patroni() {
+#[lab_test(extended)]
+fn course_plays_lessons_in_containers_and_under_patroni() {
     if !Backend::Docker(18).is_available() {
         return;
     }
@@ -145,14 +142,9 @@ fn pages_workflow_can_play_lessons_in_containers_and_under_patroni() {
         return;
     };
 
-    let workflow = include_str!("../../.github/workflows/pages.yml");
-    let (_, words) = workflow
-        .lines()
-        .find_map(|line| line.split_once("--locked -- "))
-        .unwrap();
     let mut replab = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
     replab.envs(env.env()).current_dir(env.path());
-    let output = replab.args(words.split(' ')).args(["30", "68"]).output().unwrap();
+    let output = replab.args(["course", "site", "30", "68"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    assert!(env.path().join("target/lessons/index.html").exists());
+    assert!(env.path().join("site/index.html").exists());
 }

@@ -1,7 +1,7 @@
 //! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the
 //! program ended.
 
-mod by_hand;
+pub mod by_hand;
 mod exit;
 mod homework;
 mod idle;
@@ -62,8 +62,7 @@ fn sandbox(env: &TestEnv, size: (u16, u16)) -> Terminal {
 }
 
 /// The engine disconnects and reconnects under a running lab: the screen reports it and marks its data as stale.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn engine_disconnect_and_reconnect_are_shown() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -142,26 +141,22 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn a_large_sandbox_of_processes() {
     exercise_sandbox(Backend::Process, LARGE);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_small_sandbox_of_processes() {
     exercise_sandbox(Backend::Process, SMALL);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_large_sandbox_in_docker() {
     exercise_sandbox(Backend::Docker(18), LARGE);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn a_small_sandbox_in_docker() {
     exercise_sandbox(Backend::Docker(18), SMALL);
 }
@@ -434,8 +429,7 @@ fn dumb_terminal_gets_plain_lines() {
 }
 
 /// Other terminals get the colours and glyphs they support, whatever environment they inherited.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn output_matches_terminal_capabilities() {
     let env = TestEnv::prepared(Backend::Process);
     for (term, says, colours, full, round) in [

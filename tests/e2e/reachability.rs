@@ -109,8 +109,7 @@ fn lesson(env: &TestEnv, more: &str) -> String {
 
 /// In a container with the engine's socket, nodes and this program can't reach each other's ports, so all traffic goes
 /// through sidecar relays.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn engine_in_another_network_is_reached_by_sidecar() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -139,8 +138,7 @@ fn engine_in_another_network_is_reached_by_sidecar() {
 }
 
 /// The same in a real container, which has this program, this machine's libraries and the engine's socket.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_container_with_the_engines_socket_has_a_lab() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -182,8 +180,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
 }
 
 /// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn engine_in_another_network_is_detected_at_once() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -255,8 +252,7 @@ const IN_DOCKER: [&str; 4] = ["--runtime", "docker", "--image", "replab/postgres
 
 /// With a firewall and host relays, a lesson that cuts links is rejected at startup with a fix, and `auto` plays it as
 /// processes.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn firewall_is_detected_before_a_lesson_that_cuts() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -328,8 +324,7 @@ async fn created_by(pid: u32) -> Vec<String> {
 }
 
 /// An interrupted `doctor` removes its probes.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn interrupted_doctor_leaves_nothing() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -355,8 +350,7 @@ fn interrupted_doctor_leaves_nothing() {
 
 /// A first start interrupted during template creation leaves nothing. After `kill -9` the next start removes the
 /// leftovers at once instead of waiting for the dead process.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn aborted_first_start_does_not_block_the_next() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -392,8 +386,7 @@ fn aborted_first_start_does_not_block_the_next() {
 }
 
 /// Behind the same firewall, sidecar relays let a lesson that cuts links play in containers.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_lesson_that_cuts_is_played_behind_a_firewall() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -411,8 +404,7 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
 }
 
 /// What cuts no link is played there, too, with links that pass no relay.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_lesson_without_cuts_is_played_behind_a_firewall() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -547,8 +539,7 @@ fn processes_listen_only_locally() {
     assert_local_listeners(Backend::Process);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn containers_listen_only_locally() {
     assert_local_listeners(Backend::Docker(18));
 }

@@ -5,8 +5,10 @@
 use replab_report::Report;
 use replab_scenario::Edition;
 
-use crate::support::env::{Backend, TestEnv};
+use crate::support::env::{Backend, TestEnv, block_on};
 use crate::support::lessons;
+use crate::support::patroni::find_or_fetch_postgres;
+use crate::support::skip::skip;
 
 /// Plays one lesson and returns its report; panics with the program's output if an expectation fails.
 fn play(lesson: &str, backend: Backend) -> Report {
@@ -52,8 +54,7 @@ fn lesson_in_containers_reports_its_lost_writes() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn lesson_in_containers_reports_its_rejoin() {
     if Backend::Docker(18).is_available() {
         assert!(!play("22", Backend::Docker(18)).rejoins.is_empty());
@@ -65,6 +66,20 @@ fn lesson_as_processes_reports_its_timelines() {
     if Backend::Process.is_available() {
         assert!(play("23", Backend::Process).timelines.len() > 1);
     }
+}
+
+/// The other tests of several primaries run in Docker, because the installed PostgreSQL may be too old for them.
+#[lab_test(short, without_docker)]
+fn several_primaries_conflict_and_converge_as_processes() {
+    let programs = match block_on(find_or_fetch_postgres(Some(18))) {
+        Ok(programs) => programs,
+        Err(why) => return skip(&why.to_string()),
+    };
+
+    let env = TestEnv::prepared(Backend::Process);
+    let mut replab = env.replab(&["play", "28", "--headless"]);
+    replab.arg("--pg-bin").arg(programs.dir()).envs(programs.environment());
+    assert!(replab.status().unwrap().success());
 }
 
 /// SQL in an untrusted lesson can't reach programs, files, server settings or ledger rows.

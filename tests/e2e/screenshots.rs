@@ -71,8 +71,7 @@ fn save_animation(mut lab: Terminal) {
 }
 
 /// The lab and the lessons, each where there is something to see.
-#[lab_test]
-#[ignore = "writes docs/pictures"]
+#[lab_test(manual)]
 fn pictures_of_the_main_screens() {
     let env = TestEnv::on(Backend::Docker(18)).expect("a Docker engine");
     let start = |words: &[&str]| Terminal::start_in(&env, &COLOURS, words, SIZE);

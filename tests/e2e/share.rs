@@ -209,8 +209,7 @@ fn viewers_get_no_presenter_data() {
     assert!(TcpStream::connect(shared.at).is_err());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn pair_reports_being_stuck_and_then_its_solution() {
     let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
         return;

@@ -15,18 +15,16 @@ use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
 
-/// One test for each runtime. An attribute applies to the one with processes.
+/// One test for each runtime, each with its tier.
 macro_rules! on_both_runtimes {
-    ($($(#[$($first:tt)*])? $name:ident;)*) => {$(
+    ($($name:ident [as_processes: $processes:ident, in_docker_18: $docker:ident];)*) => {$(
         mod $name {
-            #[lab_test]
-            $(#[$($first)*])?
+            #[lab_test(tier = crate::runner::Tier::$processes, without_docker)]
             fn as_processes() {
                 super::TestEnv::on(super::Backend::Process).inspect(|env| super::$name(env));
             }
 
-            #[lab_test]
-            #[ignore = "long: the extended suite runs it"]
+            #[lab_test(tier = crate::runner::Tier::$docker)]
             fn in_docker_18() {
                 super::TestEnv::on(super::Backend::Docker(18)).inspect(|env| super::$name(env));
             }
@@ -35,18 +33,14 @@ macro_rules! on_both_runtimes {
 }
 
 on_both_runtimes! {
-    server_started_by_hand_obeys_the_lab;
-    terminal_has_job_control_and_outlives_the_server;
-    lock_files_with_a_reused_process_id_do_not_block_a_start;
-    one_file_has_the_log_whoever_has_started_the_server;
-    #[ignore = "long: the extended suite runs it"]
-    standby_failover_and_rewind_by_hand;
-    #[ignore = "long: the extended suite runs it"]
-    subscription_by_hand_goes_through_the_link;
-    #[ignore = "long: the extended suite runs it"]
-    clean_removes_servers_started_by_hand;
-    #[ignore = "long: the extended suite runs it"]
-    commands_in_the_manual_work;
+    server_started_by_hand_obeys_the_lab [as_processes: Quick, in_docker_18: Extended];
+    terminal_has_job_control_and_outlives_the_server [as_processes: Quick, in_docker_18: Short];
+    lock_files_with_a_reused_process_id_do_not_block_a_start [as_processes: Quick, in_docker_18: Extended];
+    one_file_has_the_log_whoever_has_started_the_server [as_processes: Quick, in_docker_18: Short];
+    standby_failover_and_rewind_by_hand [as_processes: Extended, in_docker_18: Extended];
+    subscription_by_hand_goes_through_the_link [as_processes: Extended, in_docker_18: Extended];
+    clean_removes_servers_started_by_hand [as_processes: Extended, in_docker_18: Extended];
+    commands_in_the_manual_work [as_processes: Extended, in_docker_18: Extended];
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -244,8 +238,7 @@ fn one_file_has_the_log_whoever_has_started_the_server(env: &TestEnv) {
 }
 
 /// The drills show that the queries find the faults. Here even those run that have nothing to show.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn every_query_of_the_checklist_runs_on_each_version_for_pg_monitor() {
     const ALL_QUERIES: &str = r"sed -E 's/if :checks_has_[a-z_]+/if true/' ~/checks.sql";
     for backend in [Backend::Process, Backend::Docker(17), Backend::Docker(19)] {
@@ -264,8 +257,7 @@ fn every_query_of_the_checklist_runs_on_each_version_for_pg_monitor() {
 }
 
 /// The image of the tests has no editor.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn vi_nano_and_psql_open_an_editor_in_a_container() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;

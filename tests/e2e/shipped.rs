@@ -54,8 +54,7 @@ fn clock(screen: &str) -> Option<u64> {
     Some(minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?)
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn shipped_recording_is_interactive_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay", "07"], (120, 40));
@@ -102,8 +101,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.assert_restored();
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn shipped_recordings_are_offered_when_none_are_saved() {
     let env = TestEnv::prepared(Backend::Process);
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay"], (100, 30));

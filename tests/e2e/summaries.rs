@@ -54,8 +54,7 @@ fn ended_session_reports_its_error_and_commands_follow_a_reset() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn statement_that_timed_out_fails_and_is_not_repeated() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -76,8 +75,7 @@ fn statement_that_timed_out_fails_and_is_not_repeated() {
     assert_eq!(code, Some(0), "{report:#}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn closing_lines_say_that_their_reading_is_older_than_a_promotion() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

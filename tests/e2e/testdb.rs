@@ -129,8 +129,7 @@ fn documented_example_reads_stale_data_from_a_paused_standby() {
     assert_eq!((code, counts), (0, vec!["0", "1"]), "{out}\n{err}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn processes_are_preferred_and_a_lone_primary_serves_as_the_replica() {
     let Some(env) = TestEnv::on(Backend::Process).filter(|_| Backend::Docker(18).is_available()) else {
         return;

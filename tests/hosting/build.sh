@@ -41,9 +41,15 @@ find "$checkout" -type f -exec chmod 644 {} +
 
 build() { docker build --force-rm --network host "$@" >&2; }
 
+stand_ins=(-f tests/hosting/stand-ins.Dockerfile)
+# .ci/image may have pulled the official image. That isn't forky, but then there is a registry.
+if [ -z "$(docker images --quiet --filter label=replab.recipe replab/postgres:18)" ]; then
+    stand_ins+=(--build-arg FORKY_IMAGE=debian:forky-slim)
+fi
+
 apt-config dump | grep -E '^Acquire::(https?::Proxy|Check-Valid-Until)' >"$context/apt.conf" || :
 cp /etc/ssl/certs/ca-certificates.crt "$context/ca.crt"
-build -f tests/hosting/stand-ins.Dockerfile --target debian -t replab-stand-in/debian "$context"
+build "${stand_ins[@]}" --target debian -t replab-stand-in/debian "$context"
 
 if [ -n "$program" ]; then
     rust=replab-stand-in/prebuilt
@@ -51,7 +57,7 @@ if [ -n "$program" ]; then
     build -f tests/hosting/prebuilt.Dockerfile -t "$rust" "$context"
 else
     rust=replab-stand-in/rust
-    build -f tests/hosting/stand-ins.Dockerfile --target rust -t "$rust" "$context"
+    build "${stand_ins[@]}" --target rust -t "$rust" "$context"
 fi
 
 build -f "$checkout/assets/hosting/Dockerfile" --target "$stage" -t "$image" \

@@ -1,8 +1,9 @@
 # Stand-ins for the base images of assets/hosting/Dockerfile, for machines that reach no registry. build.sh builds them.
 
 # The tests' PostgreSQL image is Debian forky. Without PostgreSQL, it has what debian:forky-slim has.
-FROM replab/postgres:18 AS stripped
-RUN apt-get purge -y --autoremove 'postgresql*' libpq5 gosu libnss-wrapper ssl-cert \
+ARG FORKY_IMAGE=replab/postgres:18
+FROM ${FORKY_IMAGE} AS stripped
+RUN { [ ! -d /usr/lib/postgresql ] || apt-get purge -y --autoremove 'postgresql*' libpq5 gosu libnss-wrapper ssl-cert; } \
  && rm -rf /usr/lib/postgresql /run/postgresql /docker-entrypoint-initdb.d /usr/local/bin/*
 # This machine's settings for reaching its package mirrors.
 COPY apt.conf /etc/apt/apt.conf.d/host

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use replab::app::page::{SHADES, SIZE, render_recording_page};
 use replab_model::Lab;
 use replab_model::lessons::script::{Script, StepKind};
-use replab_recording::{ChainLink, RecordingChunk, RecordingIndex, encode_header, messages, read_header, shipped};
+use replab_recording::{RecordingIndex, messages, read_header, shipped};
 use replab_scenario::SHIPPED;
 
 /// What a lesson may take on average, in bytes.
@@ -122,29 +122,12 @@ fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
     let (_, recording_bytes) = shipped::find_shipped_recording(lesson).unwrap();
     let (mut header, _) = read_header(recording_bytes).unwrap();
     header.title = Some(to.to_owned());
-    let mut bytes = encode_header(&header);
-    let mut chain = ChainLink::after_header(&bytes);
-    let mut part = RecordingChunk::default();
-    let mut seal = |part: &mut RecordingChunk, chain: &mut ChainLink| {
-        if let Some((_, member)) = part.take_compressed(bytes.len() as u64, chain) {
-            chain.advance_past(&member);
-            bytes.extend(member);
-        }
-    };
 
-    for (at, msg) in messages(recording_bytes) {
+    let edited = messages(recording_bytes).map(|(at, msg)| {
         let text = serde_json::to_string(&msg).unwrap().replace(from, to);
-        if part
-            .push_and_check_full(at, &serde_json::from_str(&text).unwrap())
-            .unwrap()
-        {
-            seal(&mut part, &mut chain);
-        }
-    }
-
-    seal(&mut part, &mut chain);
-    bytes.extend(chain.encode_end_of_recording());
-    bytes
+        (at, serde_json::from_str(&text).unwrap())
+    });
+    crate::recordings::encode(&header, &edited.collect::<Vec<_>>())
 }
 
 #[test]

@@ -15,12 +15,11 @@ use crate::support::harness::Harness;
 use crate::support::journal::{HasJournal as _, finding, result_of};
 
 everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
-    ;
-    archiving_is_turned_on_for_old_and_new_nodes
-    failover_leaves_a_hole_unless_standbys_archive
-    standby_catches_up_from_the_archive
-    full_store_stops_archiving
-    archiving_by_hand_is_watched
+    archiving_is_turned_on_for_old_and_new_nodes [as_processes: Short, in_docker_18: Extended];
+    failover_leaves_a_hole_unless_standbys_archive;
+    standby_catches_up_from_the_archive [as_processes: Short];
+    full_store_stops_archiving [in_docker_18: Extended];
+    archiving_by_hand_is_watched;
 }
 
 async fn until_holds(harness: &mut Harness, condition: &str) {
@@ -335,14 +334,12 @@ fn store_is_gone_after_kill_and_clean(backend: Backend) {
     env.assert_gone(&[lab.lab.clone()].into());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn store_of_killed_processes_is_cleaned() {
     store_is_gone_after_kill_and_clean(Backend::Process);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn store_of_killed_containers_is_cleaned() {
     store_is_gone_after_kill_and_clean(Backend::Docker(18));
 }

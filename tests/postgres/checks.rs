@@ -63,32 +63,27 @@ fn checks_are_safe_to_run_in_production() {
     run_with(&Programs::find(None, None).unwrap(), &cases);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn all_cases_pass_on_15() {
     run_as_processes(15);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn all_cases_pass_on_16() {
     run_as_processes(16);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn all_cases_pass_on_17() {
     run_in_docker(17);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn all_cases_pass_on_18() {
     run_in_docker(18);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn all_cases_pass_on_19() {
     run_in_docker(19);
 }

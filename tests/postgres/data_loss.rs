@@ -25,15 +25,14 @@ fn flat_out() -> WriterPlan {
 }
 
 everywhere! { flat_out();
-    a_synchronous_rule_loses_nothing
-    missing_guaranteed_write_fails_the_verdict
-    ;
-    loss_from_a_cut
-    loss_from_a_kill_alone
-    loss_from_a_frozen_standby
-    waits_that_were_cancelled_are_lost
-    an_emptied_rule_loses
-    a_crash_alone_loses_what_was_not_flushed
+    a_synchronous_rule_loses_nothing [as_processes: Quick, in_docker_18: Short];
+    missing_guaranteed_write_fails_the_verdict [as_processes: Quick];
+    loss_from_a_cut [as_processes: Short];
+    loss_from_a_kill_alone;
+    loss_from_a_frozen_standby [as_processes: Short];
+    waits_that_were_cancelled_are_lost;
+    an_emptied_rule_loses [as_processes: Short];
+    a_crash_alone_loses_what_was_not_flushed [as_processes: Short];
 }
 
 /// The writer of lesson 07.
@@ -42,8 +41,7 @@ fn lessons_writer() -> WriterPlan {
 }
 
 everywhere! { lessons_writer();
-    ;
-    lesson_07_loss_matches_psql
+    lesson_07_loss_matches_psql;
 }
 
 /// The acknowledged ids, read from the report as docs/reference/report-format.md has it.
@@ -414,8 +412,7 @@ async fn lesson_07_loss_matches_psql(mut harness: Harness) {
 /// reported once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only:
 /// where an engine stores layers through FUSE, initdb can't fill a directory of a container that was emptied ("File
 /// exists").
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn reinitialised_data_directory_ends_the_run() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else {
         return;

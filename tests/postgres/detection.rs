@@ -14,11 +14,10 @@ use replab_model::{Model, Node};
 use crate::support::harness::{DEADLINE, Harness, name};
 
 everywhere! { WriterPlan::default();
-    detector_countdown_is_accurate_for_a_silent_primary
-    ;
-    a_cut_link_is_noticed_when_the_countdown_says
-    one_way_cut_is_noticed_on_one_side
-    detector_countdown_is_accurate_for_a_cut_off_primary
+    detector_countdown_is_accurate_for_a_silent_primary [as_processes: Quick];
+    a_cut_link_is_noticed_when_the_countdown_says;
+    one_way_cut_is_noticed_on_one_side;
+    detector_countdown_is_accurate_for_a_cut_off_primary;
 }
 
 /// How much earlier than its countdown a timeout may fire: the countdown comes from samples. A busy machine can make it

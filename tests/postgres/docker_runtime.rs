@@ -247,24 +247,21 @@ async fn system_identifier(port: u16) -> String {
     query(port, "SELECT system_identifier FROM pg_control_system()").await
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn a_lab_on_17() {
     if let Some((engine, image)) = engine_or_skip(17).await {
         Box::pin(full_lifecycle(&engine, &image)).await;
     }
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn a_lab_on_18() {
     if let Some((engine, image)) = engine_or_skip(18).await {
         Box::pin(full_lifecycle(&engine, &image)).await;
     }
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn a_lab_on_19() {
     if let Some((engine, image)) = engine_or_skip(19).await {
         Box::pin(full_lifecycle(&engine, &image)).await;

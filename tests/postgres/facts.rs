@@ -28,12 +28,11 @@ fn writer() -> WriterPlan {
 }
 
 everywhere! { writer();
-    names_and_roles
-    remote_apply_is_fresh_only_on_the_awaited_standby
-    ;
-    client_outcomes_of_a_waiting_commit
-    levels_against_faults
-    version_differences
+    names_and_roles [as_processes: Quick, in_docker_18: Extended];
+    remote_apply_is_fresh_only_on_the_awaited_standby [as_processes: Quick, in_docker_18: Extended];
+    client_outcomes_of_a_waiting_commit [in_docker_18: Extended];
+    levels_against_faults [as_processes: Short, in_docker_18: Extended];
+    version_differences [in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
 }
 
 fn acked(m: Model) -> u64 {

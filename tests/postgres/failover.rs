@@ -31,13 +31,12 @@ fn steady() -> WriterPlan {
 }
 
 everywhere! { steady();
-    manual_and_automatic_failover
-    ;
-    an_election_waits_for_enough_answers
-    silent_and_cut_off_primaries
-    a_timeline_is_known_when_the_stream_has_ended
-    without_fencing_two_primaries_remain
-    allowed_loss_lets_the_election_proceed
+    manual_and_automatic_failover [as_processes: Quick, in_docker_17: Extended, in_docker_18: Short, in_docker_19: Extended];
+    an_election_waits_for_enough_answers [as_processes: Short];
+    silent_and_cut_off_primaries [as_processes: Short];
+    a_timeline_is_known_when_the_stream_has_ended;
+    without_fencing_two_primaries_remain [as_processes: Short];
+    allowed_loss_lets_the_election_proceed [as_processes: Short];
 }
 
 const ROWS: &str = "SELECT count(*) FROM replab.writes";

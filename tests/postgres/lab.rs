@@ -34,12 +34,11 @@ fn steady() -> WriterPlan {
 }
 
 everywhere! { steady();
-    rules_and_commits_that_wait
-    nodes_come_and_go
-    links_and_faults
-    lag_matches_a_row_probe
-    ;
-    reset_restores_the_initial_state
+    rules_and_commits_that_wait [as_processes: Quick, in_docker_18: Short];
+    nodes_come_and_go [as_processes: Quick, in_docker_18: Short];
+    links_and_faults [as_processes: Quick, in_docker_18: Short];
+    lag_matches_a_row_probe [as_processes: Quick];
+    reset_restores_the_initial_state [as_processes: Short, in_docker_18: Extended];
 }
 
 fn acked(m: Model) -> u64 {

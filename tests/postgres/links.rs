@@ -18,24 +18,22 @@ use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::pgserver::latest_heartbeat;
 
 everywhere! { WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-    cuts_both_ways_and_one_way
-    client_link_faults
-    traffic_is_counted
-    ;
-    refusals_isolation_and_groups
-    delays_and_rates
-    faults_outlast_restarts_and_new_links
-    reused_address_is_not_mistaken_for_a_stopped_node
+    cuts_both_ways_and_one_way [as_processes: Quick, in_docker_18: Short];
+    client_link_faults [as_processes: Quick];
+    traffic_is_counted [as_processes: Quick];
+    refusals_isolation_and_groups [as_processes: Short];
+    delays_and_rates [as_processes: Short];
+    faults_outlast_restarts_and_new_links [as_processes: Short, in_docker_18: Extended];
+    reused_address_is_not_mistaken_for_a_stopped_node [in_docker_18: Extended];
 }
 
 /// The same tests with sidecar relays.
 macro_rules! with_sidecar {
-    ($($name:ident)*) => {
+    ($($name:ident [$tier:ident];)*) => {
         mod sidecar {
             use super::*;
 
-            $(#[ignore = "long: the extended suite runs it"]
-            #[lab_test(multi_thread)]
+            $(#[lab_test(tier = crate::runner::Tier::$tier, multi_thread)]
             async fn $name() {
                 let writer = WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
                 if let Some(stage) = Harness::in_docker_with_sidecar(18, Topology::primary_with_standbys(2), writer).await {
@@ -47,13 +45,13 @@ macro_rules! with_sidecar {
 }
 
 with_sidecar! {
-    cuts_both_ways_and_one_way
-    refusals_isolation_and_groups
-    delays_and_rates
-    faults_outlast_restarts_and_new_links
-    reused_address_is_not_mistaken_for_a_stopped_node
-    client_link_faults
-    traffic_is_counted
+    cuts_both_ways_and_one_way [Short];
+    refusals_isolation_and_groups [Extended];
+    delays_and_rates [Extended];
+    faults_outlast_restarts_and_new_links [Extended];
+    reused_address_is_not_mistaken_for_a_stopped_node [Extended];
+    client_link_faults [Extended];
+    traffic_is_counted [Short];
 }
 
 /// Long enough for a row that can come to have come many times over.
@@ -380,8 +378,7 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node(mut harness: Harness)
 }
 
 /// Containers started externally may swap addresses.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn externally_started_node_is_reached_at_its_new_address() {
     let Some(mut harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {

@@ -145,27 +145,23 @@ async fn run(major: u32, seed: u64) {
     harness.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn an_independent_reader_counts_the_same_on_17() {
     run(17, 1).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn an_independent_reader_counts_the_same_on_18() {
     run(18, 2).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn an_independent_reader_counts_the_same_on_19() {
     run(19, 3).await;
 }
 
 /// 22 more, on each version in turn.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, multi_thread)]
 async fn an_independent_reader_counts_the_same_with_more_seeds() {
     for seed in 4..26 {
         run(17 + (seed % 3) as u32, seed).await;
@@ -173,8 +169,7 @@ async fn an_independent_reader_counts_the_same_with_more_seeds() {
 }
 
 /// Tables change on all servers while both write: no row comes to a server that lacks a column for it.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn tables_change_everywhere_under_load() {
     let writer = WriterPlan {
         rate: Rate::PerSecond(300),
@@ -224,8 +219,7 @@ async fn tables_change_everywhere_under_load() {
 }
 
 /// Rows that differ are found, and only those: whatever the databases are set to, in whatever order the columns stand.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn any_table_is_compared() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
         return;
@@ -411,8 +405,7 @@ async fn rows_are_repaired_with_all_columns() {
 
 /// One change after the other, each writer having seen what was there: PostgreSQL counts a conflict all the same, and
 /// the lab says what it counted.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn sequential_update_from_another_server_is_not_a_lost_change() {
     let quiet = WriterPlan {
         paused: true,
@@ -509,8 +502,7 @@ async fn diverging_orders(harness: &mut Harness, policy: &str) -> Vec<&'static s
 }
 
 /// Which is why `rehearse` has a row for three updates.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     let writer = WriterPlan {
         paused: true,

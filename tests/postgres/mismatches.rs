@@ -31,20 +31,17 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, without_docker)]
 fn seed_1_as_processes() {
     assert_no_mismatch(Backend::Process, 1);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, without_docker)]
 fn seed_2_as_processes() {
     assert_no_mismatch(Backend::Process, 2);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn seed_3_in_docker() {
     assert_no_mismatch(Backend::Docker(18), 3);
 }
@@ -54,35 +51,30 @@ async fn injected_mismatches_are_detected() {
     crate::oracle::injected::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn injected_reader_mismatches_are_detected() {
     crate::oracle::readers::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn injected_application_mismatches_are_detected() {
     crate::oracle::applications::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn injected_mesh_mismatches_are_detected() {
     crate::oracle::mesh::injected_mismatches_are_detected().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn mesh_reports_have_no_mismatch() {
     for seed in 1..=3 {
         crate::oracle::mesh::assert_no_mismatch(seed, 8).await;
     }
 }
 
-/// For hunting: `NET_SEEDS=4..20 cargo test --test postgres -- --ignored --nocapture`.
-#[lab_test]
-#[ignore = "a hunt for more, as long as one likes"]
+/// For hunting: `NET_SEEDS=4..20 cargo test --test postgres -- --ignored mismatches::hunt --nocapture`.
+#[lab_test(manual)]
 fn hunt() {
     let range = std::env::var("NET_SEEDS").expect("NET_SEEDS=4..20");
     let (from, to) = range.split_once("..").expect("FROM..TO");

@@ -16,20 +16,18 @@ use crate::support::harness::{Harness, name};
 use crate::support::patroni::PatroniSetup;
 
 /// Long tests of each `async fn name(&mut Harness)`, with so many members of etcd: on the installed PostgreSQL, and on
-/// 18.
+/// 18. The former is in the extended suite, unless brackets give it another tier.
 macro_rules! on_both_versions {
-    ($($name:ident: $etcd:literal,)*) => {$(
+    ($($name:ident $([$tier:ident])?: $etcd:literal,)*) => {$(
         mod $name {
             use crate::support::patroni::{INSTALLED, ON_18};
 
-            #[ignore = "long: the extended suite runs it"]
-            #[lab_test(multi_thread)]
+            #[lab_test(extended, $(tier = crate::runner::Tier::$tier,)? multi_thread, without_docker)]
             async fn installed() {
                 crate::patroni::run(INSTALLED, $etcd, super::$name).await;
             }
 
-            #[ignore = "long: the extended suite runs it"]
-            #[lab_test(multi_thread)]
+            #[lab_test(nightly, multi_thread, without_docker)]
             async fn on_18() {
                 crate::patroni::run(ON_18, $etcd, super::$name).await;
             }

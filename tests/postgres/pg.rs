@@ -281,8 +281,7 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     assert!(matches!(error, ControlError::Connect(..)), "{error}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 async fn base_backup_and_rewind_and_a_fresh_server() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;

@@ -160,6 +160,5 @@ async fn stale_read_counts_match_psql(mut harness: Harness) {
 }
 
 everywhere! { writer();
-    stale_read_counts_match_psql
-    ;
+    stale_read_counts_match_psql [as_processes: Quick];
 }

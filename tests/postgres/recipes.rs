@@ -125,33 +125,28 @@ fn a_table_is_replicated_and_repaired() {
     tell_here(SUBSCRIPTION);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn commits_and_standbys_are_looked_after() {
     tell_here(COMMITS);
     tell_here(STANDBYS);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn changes_are_filtered_streamed_and_cut_over() {
     tell_here(ONE_WAY);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn wal_is_kept_archived_in_time_and_fetched() {
     tell_here(MISSING_WAL);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn backups_are_restored_to_a_point_in_time() {
     tell_here(RESTORE);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn patroni_is_set_up_and_operated() {
     let setup = PatroniSetup {
         major: None,
@@ -170,8 +165,7 @@ fn patroni_is_set_up_and_operated() {
 }
 
 /// The container only supplies the programs, and has no network.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn all_recipes_work_in_docker_18() {
     if !Backend::Docker(18).is_available() {
         return;

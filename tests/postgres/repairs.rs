@@ -98,13 +98,13 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
 
 /// Declares tests with a lesson, a variant and a task's number, and then attempts with their verdicts.
 macro_rules! cases {
-    ($attribute:tt $($name:ident: $lesson:literal $variant:literal $task:literal, $($lines:expr => $verdict:expr),+;)*) => {$(
+    ($($name:ident $([$($tiers:tt)*])?: $lesson:literal $variant:literal $task:literal, $($lines:expr => $verdict:expr),+;)*) => {$(
         async fn $name(mut harness: Harness) {
             open_task(&mut harness, script_of($lesson, $variant), $task).await;
             $(attempt(&mut harness, &$lines, $verdict).await;)+
             harness.close().await;
         }
-        crate::on_backends! { $attribute shape_of($lesson); $name }
+        on_backends! { shape_of($lesson); $name $([$($tiers)*])?; }
     )*};
 }
 
@@ -123,14 +123,12 @@ const ENABLE: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub ENABLE'";
 const REFRESH: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'";
 const CREATE_PRODUCTS: &str = "b$ psql -c 'CREATE TABLE products (id int PRIMARY KEY, name text)'";
 
-cases! { (cfg(all()))
-    local_commits_are_refused_until_they_are_undone: "73" "lock" 1,
+cases! {
+    local_commits_are_refused_until_they_are_undone [as_processes: Quick, in_docker_18: Extended]: "73" "lock" 1,
         [set!("p", "synchronous_commit = local"), "p$ pg_ctl restart"] => Refused(CommitUnprotected, "local"),
         [set!("p", "synchronous_commit = remote_write")] => Refused(CommitUnprotected, "remote_write"),
         [set!("p", "synchronous_commit = remote_apply")] => Accepted;
-}
 
-cases! { (ignore = "long: the extended suite runs it")
     shared_password_locks_out_the_other_standby: "72" "wrong-password" 1,
         ["p$ psql -c \"ALTER ROLE replab_repl PASSWORD 'spring24'\""] => Refused(NodeBroken, "s2"),
         [set!("s2", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl password=spring24'")] => Accepted;
@@ -163,7 +161,7 @@ cases! { (ignore = "long: the extended suite runs it")
     discarded_wal_cannot_be_restored: "74" "archiver-ends" 1,
         [set!("p", "archive_command = 'true'"), FREE_DISK, set!("p", "archive_command = 'cp %p $ARCHIVE/%f'")]
             => Refused(RestoreIncomplete, "nightly");
-    compressed_archive: "74" "archive-command-missing" 1,
+    compressed_archive [in_docker_18: Extended]: "74" "archive-command-missing" 1,
         [set!("p", "archive_command = 'gzip < %p > $ARCHIVE/%f.gz'"), FREE_DISK] => Accepted;
     abandoned_slot_is_only_advanced: "74" "slot-inactive" 1,
         [FREE_DISK, ADVANCE_OLD_SLOTS, FREE_DISK] => Refused(WalKept, "old_feed"),
@@ -195,7 +193,7 @@ cases! { (ignore = "long: the extended suite runs it")
         ["sync any 1 (s1, s2)", "p$ psql -c 'ALTER ROLE replab_writer SET synchronous_commit = off'"]
             => Refused(CommitUnprotected, "off"),
         ["p$ psql -c 'ALTER ROLE replab_writer RESET ALL'", "sync first 1 (*)"] => Accepted;
-    limit_is_raised_on_the_command_line: "42" "" 1,
+    limit_is_raised_on_the_command_line [in_docker_18: Extended]: "42" "" 1,
         ["s1$ pg_ctl restart -o '-c max_connections=300'", "s2$ pg_ctl start -o '-c max_connections=300'"]
             => Refused(NodeBroken, "s1"),
         [set!("s1", "max_connections = 400"), set!("s2", "max_connections = 400")] => Accepted;
@@ -257,7 +255,9 @@ cases! { (ignore = "long: the extended suite runs it")
         [ADVANCE_OLD_SLOTS] => Refused(WalKept, "old_reports");
 }
 
-crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of("72"); debrief_counts_only_what_the_learner_did }
+on_backends! { shape_of("72");
+    debrief_counts_only_what_the_learner_did;
+}
 
 async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
     open_task(&mut harness, script_of("72", "wrong-password"), 1).await;

@@ -12,13 +12,13 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
-    dropped_table_comes_back_beside_the_cluster;
-    each_kind_of_target_stops_where_it_says
-    unreachable_targets_leave_no_node
-    copy_that_archives_misleads_the_next_restore
-    restore_by_hand_is_recognised
-    backups_respect_the_size_limit
-    backup_by_hand_counts_only_when_complete
+    dropped_table_comes_back_beside_the_cluster [as_processes: Quick, in_docker_18: Extended];
+    each_kind_of_target_stops_where_it_says [as_processes: Short];
+    unreachable_targets_leave_no_node;
+    copy_that_archives_misleads_the_next_restore;
+    restore_by_hand_is_recognised;
+    backups_respect_the_size_limit [in_docker_18: Extended];
+    backup_by_hand_counts_only_when_complete;
 }
 
 const ROWS: &str = "SELECT count(*) FROM replab.writes";

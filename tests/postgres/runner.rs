@@ -1,11 +1,14 @@
-//! Runs this binary's tests as libtest would, but with timeouts, skips at run time (`support::skip`) and the options of
-//! the extended suite. Each test has its own process, whose output is shown only if it fails.
+//! Runs this binary's tests as libtest would, but with tiers, timeouts and skips at run time (`support::skip`). Each
+//! test has its own process, whose output is shown only if it fails.
 
 mod cpu_share;
+mod declaration;
 mod demand;
 mod durations;
+mod options;
 mod postgresql;
 mod queue;
+mod selection_tests;
 mod stop;
 mod tests;
 
@@ -25,10 +28,11 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tempfile::TempDir;
 
 use self::cpu_share::CpuShare;
-use self::demand::Demand;
+pub use self::declaration::{Declaration, Tier};
 use self::durations::Durations;
+use self::options::Options;
 use self::queue::Queue;
-use crate::extended::{self, items};
+use crate::generated;
 use crate::support::{env, skip};
 
 /// Most tests take seconds. On a new machine one may first download packages, build an image or install a toolchain.
@@ -43,24 +47,20 @@ const AS_USER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/as-user.sh");
 /// A function with `#[lab_test]`.
 pub struct TestFunction {
     path: &'static str,
-    is_ignored: bool,
+    declaration: Declaration,
     run: fn(),
 }
 
 inventory::collect!(TestFunction);
 
 impl TestFunction {
-    pub const fn new(path: &'static str, is_ignored: bool, run: fn()) -> Self {
-        Self { path, is_ignored, run }
+    pub const fn new(path: &'static str, declaration: Declaration, run: fn()) -> Self {
+        Self { path, declaration, run }
     }
 
     fn to_test(&self) -> Test {
         let (_crate_name, name) = self.path.split_once("::").expect("a path");
-        Test {
-            name: name.to_owned(),
-            is_ignored: self.is_ignored,
-            run: Box::new(self.run),
-        }
+        Test::new(name.to_owned(), self.declaration, self.run)
     }
 }
 
@@ -80,66 +80,26 @@ pub fn on_two_workers(test: TestFuture) {
     runtime.block_on(test);
 }
 
-/// A test function, or a generated test of the extended suite. It fails by panicking.
+/// A test function, or a generated test. It fails by panicking.
 pub struct Test {
     pub name: String,
-    pub is_ignored: bool,
-    pub run: Box<dyn Fn() + Send>,
+    pub declaration: Declaration,
+    run: Box<dyn Fn() + Send>,
 }
 
-/// The options of libtest, and those of the extended suite.
-#[derive(Parser)]
-struct Options {
-    #[command(flatten)]
-    libtest: Arguments,
-    /// Further filters; a test runs if any filter matches.
-    more_filters: Vec<String>,
-    /// The same as --nocapture.
-    #[arg(long)]
-    no_capture: bool,
-    /// Replaces the timeout of each test.
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
-    /// Writes how long each test took to tests/postgres/durations.txt.
-    #[arg(long)]
-    save_durations: bool,
-    #[command(flatten)]
-    suite: extended::SuiteOptions,
-    /// Runs one test in this process.
-    #[arg(long, hide = true)]
-    child: Option<String>,
+impl Test {
+    pub fn new(name: String, declaration: Declaration, run: impl Fn() + Send + 'static) -> Self {
+        Self {
+            name,
+            declaration,
+            run: Box::new(run),
+        }
+    }
 }
 
-impl Options {
-    /// Whether a test belongs to this kind of run. The others aren't listed, so "ignored" counts only real skips.
-    fn includes(&self, test: &Test) -> bool {
-        self.libtest.include_ignored || test.is_ignored == self.libtest.ignored
-    }
-
-    fn max_tests_at_once(&self) -> Option<usize> {
-        let variable = std::env::var("RUST_TEST_THREADS").ok();
-        let from_variable = variable.map(|text| text.parse().expect("RUST_TEST_THREADS is a number"));
-        self.libtest.test_threads.or(from_variable)
-    }
-
-    /// Whether the filters and `--skip` select this test.
-    fn selects(&self, test: &Test) -> bool {
-        let matches = |filter: &String| {
-            if self.libtest.exact {
-                test.name == *filter
-            } else {
-                test.name.contains(filter)
-            }
-        };
-        if self.libtest.skip.iter().any(matches) {
-            return false;
-        }
-
-        match &self.libtest.filter {
-            Some(filter) => matches(filter) || self.more_filters.iter().any(matches),
-            None => true,
-        }
-    }
+/// Whether the run should regenerate the recordings and the manual's tables.
+pub fn is_blessing() -> bool {
+    std::env::var_os("REPLAB_BLESS").is_some()
 }
 
 pub fn main() -> ExitCode {
@@ -148,42 +108,38 @@ pub fn main() -> ExitCode {
         return run_as_child(name);
     }
 
-    let mut tests = if options.suite.extended {
+    // No generated test is quick, and generating them takes a moment.
+    let candidates = if options.is_slow_suite() {
         all_tests()
     } else {
-        test_functions().filter(|test| options.includes(test)).collect()
+        test_functions().collect()
     };
-    durations::sort_longest_first(&mut tests);
-    if options.suite.extended {
-        tests = extended::select(tests, &options.suite);
-    }
+    let tests = match options.select(candidates) {
+        Ok(tests) => tests,
+        Err(why) => {
+            eprintln!("error: {why}");
+            return ExitCode::from(2);
+        }
+    };
 
-    let total = tests.len();
-    tests.retain(|test| options.selects(test));
     let selected = tests.len();
-    if selected == 0 && options.suite.extended {
-        eprintln!("error: no test of the extended suite matches; --list shows them, and --all-combinations adds more");
-        return ExitCode::from(2);
-    }
-
     let runs_any = selected > 0 && !options.libtest.list;
     let run = Arc::new(Run::new(&options, runs_any));
     let trials = tests.into_iter().map(|test| trial(test, &run)).collect();
     let args = libtest_arguments(&options, selected);
 
-    let _cpu_share = (runs_any && options.suite.extended).then(CpuShare::enter);
+    let _cpu_share = (runs_any && options.is_slow_suite()).then(CpuShare::enter);
     stop::watch_signals();
     let conclusion = libtest_mimic::run(&args, trials);
     if args.list {
         return ExitCode::SUCCESS;
     }
 
-    if selected < total {
-        eprintln!("{} tests were filtered out\n", total - selected);
-    }
     run.print_skipped();
-    if !options.suite.extended {
-        eprintln!("The slow tests are in the extended suite: cargo test --test postgres -- --extended\n");
+    if !options.is_slow_suite() {
+        eprintln!(
+            "These were the quick tests. `bash .ci/check` checks a change, and --extended runs all the slow tests.\n"
+        );
     }
     if options.save_durations {
         durations::save(run.durations.lock().unwrap().clone());
@@ -200,16 +156,21 @@ fn test_functions() -> impl Iterator<Item = Test> {
 
 /// Every test of this binary, sorted by name.
 pub fn all_tests() -> Vec<Test> {
-    let mut tests: Vec<Test> = test_functions().chain(items::generate(|_| true)).collect();
+    let mut tests: Vec<Test> = test_functions().chain(generated::generate(|_| true)).collect();
     tests.sort_by(|a, b| a.name.cmp(&b.name));
     tests
 }
 
 fn run_as_child(name: &str) -> ExitCode {
     stop::leave_session();
+    let has_name = |test: &Test| test.name == name;
     let test = test_functions()
-        .chain(items::generate(|lesson| name.contains(lesson)))
-        .find(|test| test.name == name)
+        .find(has_name)
+        .or_else(|| {
+            generated::generate(|file| name.contains(file))
+                .into_iter()
+                .find(has_name)
+        })
         .expect("a test of this name");
 
     (test.run)();
@@ -235,7 +196,7 @@ fn libtest_arguments(options: &Options, test_count: usize) -> Arguments {
 
 fn trial(test: Test, run: &Arc<Run>) -> Trial {
     let run = Arc::clone(run);
-    let demand = Demand::of(&test.name);
+    let demand = test.declaration.demand();
     let turn = run.queue.lock().unwrap().push(demand);
 
     Trial::ignorable_test(test.name.clone(), move || {
@@ -288,7 +249,7 @@ impl Run {
             captures: !(options.libtest.nocapture || options.libtest.show_output || options.no_capture),
             timeout: options.timeout.map(Duration::from_secs),
             // Only the owner of the checkout can write the files that blessing regenerates.
-            drops_root: is_root && options.suite.extended && !extended::is_blessing(),
+            drops_root: is_root && options.is_slow_suite() && !is_blessing(),
             skipped: Mutex::default(),
             durations: Mutex::default(),
             queue: Mutex::new(Queue::new(options.max_tests_at_once())),
@@ -340,7 +301,7 @@ impl Run {
     fn timeout_of(&self, test: &Test) -> Option<Duration> {
         match self.timeout {
             Some(timeout) => Some(timeout),
-            None if test.is_ignored && extended::is_manual(&test.name) => None,
+            None if test.declaration.tier == Tier::Manual => None,
             None => Some(TIMEOUT),
         }
     }

@@ -16,8 +16,7 @@ const ASKED: &str =
     FROM pg_settings WHERE name !~ '[.]' ORDER BY lower(name)";
 
 everywhere! { WriterPlan::default();
-    the_table_has_every_setting
-    ;
+    the_table_has_every_setting [as_processes: Quick, in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
 }
 
 async fn the_table_has_every_setting(mut harness: Harness) {

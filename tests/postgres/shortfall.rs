@@ -11,10 +11,9 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
-    manual_pause_is_distinguished
-    ;
-    each_setting_too_low_is_reported_and_fixed
-    a_standby_that_starts_with_too_low_a_setting
+    manual_pause_is_distinguished [as_processes: Quick];
+    each_setting_too_low_is_reported_and_fixed [in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
+    a_standby_that_starts_with_too_low_a_setting;
 }
 
 const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";

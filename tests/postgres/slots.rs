@@ -19,10 +19,9 @@ use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::journal::{HasJournal as _, finding};
 
 everywhere! { WriterPlan::default();
-    an_unreserved_slot_can_go_back
-    ;
-    a_slot_from_reserved_to_lost
-    a_low_disk_holds_the_writer
+    an_unreserved_slot_can_go_back [as_processes: Quick, in_docker_18: Extended];
+    a_slot_from_reserved_to_lost [as_processes: Short, in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
+    a_low_disk_holds_the_writer [as_processes: Short, in_docker_18: Extended];
 }
 
 fn s1(model: Model<'_>) -> &Node {
@@ -129,8 +128,7 @@ async fn a_slot_from_reserved_to_lost(mut harness: Harness) {
 }
 
 /// A cascaded standby that rejoins follows the primary, and its former upstream retains no WAL for it.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn rejoined_standby_leaves_no_slot_behind() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
@@ -195,8 +193,7 @@ async fn external_slots_stay_and_are_reported() {
 }
 
 /// `sync_replication_slots` stays as a user set it, so a failover slot outlives one handover after another.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn a_failover_slot_outlives_two_handovers() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
     else {
@@ -280,14 +277,12 @@ async fn rebuilt(harness: &mut Harness) {
     until_status(harness, "reserved").await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn an_idle_slot_is_lost_on_18() {
     an_idle_slot_is_lost(18).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn an_idle_slot_is_lost_on_19() {
     an_idle_slot_is_lost(19).await;
 }
@@ -412,8 +407,7 @@ async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
 
 /// pg_receivewal under the name of a standby: PostgreSQL counts it for the rule, so both standbys may freeze and
 /// commits return; the lab says so, guarantees nothing meanwhile, and doesn't take it for the standby.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
@@ -490,8 +484,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
 }
 
 /// pg_receivewal under a name of its own: PostgreSQL counts it like a standby, but it has nothing to replay.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn a_receiver_that_is_no_node_confirms_commits() {
     let topology = Topology::primary_with_standbys(1);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {

@@ -47,8 +47,7 @@ fn picture(model: Model, width: u16, height: u16) -> String {
 }
 
 /// The clients stay on p under its rule, cut off from both standbys, and s1 is promoted over there.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     let Some(mut harness) = lab().await else { return };
     for command in ["sync any 1 (s1, s2)", "target p", "cut p | s1 s2"] {
@@ -128,8 +127,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
 
 /// ANY 1 with one of two cut off continues: a hundred writes a second, and no commit is reported to wait, or to wait
 /// for the one that is gone.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     let Some(mut harness) = lab().await else { return };
     for command in ["sync any 1 (s1, s2)", "rate 100", "cut p s2"] {

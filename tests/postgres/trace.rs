@@ -137,10 +137,11 @@ async fn traces_obey_their_links(mut harness: Harness) {
     harness.close().await;
 }
 
-crate::everywhere! { WriterPlan::default(); traces_obey_their_links; }
+everywhere! { WriterPlan::default();
+    traces_obey_their_links [as_processes: Quick];
+}
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn sidecar_relays_trace_on_one_clock() {
     let topology = Topology::primary_with_standbys(2);
     if let Some(harness) = Harness::in_docker_with_sidecar(18, topology, WriterPlan::default()).await {
@@ -225,8 +226,7 @@ async fn ok_never_precedes_the_required_replies() {
     check_seeds(0..6).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn ok_never_precedes_the_required_replies_for_200_seeds() {
     check_seeds(0..200).await;
 }
@@ -234,8 +234,7 @@ async fn ok_never_precedes_the_required_replies_for_200_seeds() {
 type TraceCheck = fn(&CommitTrace) -> bool;
 
 /// Each way in which a blocked commit ends, and what the trace then says.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn blocked_commits_end_in_every_way() {
     let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
@@ -303,10 +302,11 @@ async fn commit_lsn_is_the_servers(mut harness: Harness) {
     harness.close().await;
 }
 
-crate::everywhere! { WriterPlan::default(); ; commit_lsn_is_the_servers }
+everywhere! { WriterPlan::default();
+    commit_lsn_is_the_servers [in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
+}
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn direct_links_show_only_the_client() {
     if !Firewall::is_available() {
         return;

@@ -177,7 +177,6 @@ async fn watch_survives_timeouts_and_faults(mut harness: Harness) {
 }
 
 everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
-    watched_rows_match_psql
-    ;
-    watch_survives_timeouts_and_faults
+    watched_rows_match_psql [as_processes: Quick];
+    watch_survives_timeouts_and_faults;
 }

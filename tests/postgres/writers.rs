@@ -434,8 +434,7 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     assert_eq!(seen.count(Ack::Acked), 0);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;

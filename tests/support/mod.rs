@@ -1,12 +1,17 @@
 //! What several test programs share.
 
+#[macro_use]
+pub mod backends;
 pub mod background;
 pub mod bare;
 pub mod browser;
+pub mod built_in;
 pub mod empty_engine;
+pub mod engine_proxy;
 pub mod engines;
 pub mod env;
 pub mod firewall;
+pub mod harness;
 pub mod hosting;
 pub mod images;
 pub mod journal;
@@ -14,10 +19,7 @@ pub mod lessons;
 pub mod models;
 pub mod patroni;
 pub mod pgserver;
+pub mod recordings;
 pub mod screen;
 pub mod skip;
-#[macro_use]
-pub mod harness;
-pub mod built_in;
-pub mod engine_proxy;
 pub mod terminal;

@@ -16,3 +16,5 @@ runs:
         init-shell: none
     - run: sudo bash .ci/needs.sh
       shell: bash
+    - run: bash .ci/as-root bash .ci/image
+      shell: bash

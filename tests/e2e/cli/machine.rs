@@ -175,8 +175,7 @@ fn without_a_home_the_variables_are_named() {
 }
 
 /// Servers work in a directory whose name contains separators of PostgreSQL lists and libpq connection strings.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn state_directory_may_have_any_name() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -30,8 +30,7 @@ fn selected_runtime(test_env: &TestEnv, options: &[&str], env: &[(&str, &str)]) 
 
 /// A missing image is pulled, or built if that fails. The registry is mocked, and so is the recipe, by a `bash` that
 /// only records its call; both yield the local image.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn missing_image_is_pulled_or_built() {
     if no_builds() {
         return;
@@ -76,8 +75,7 @@ fn missing_image_is_pulled_or_built() {
 }
 
 /// A stalled pull is abandoned, with the reason. Its progress stays out of a log.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn stalled_pull_is_abandoned() {
     let engine = EmptyEngine::that_stalls();
     let host = format!("unix://{}", engine.socket().display());
@@ -120,8 +118,7 @@ fn an_engine_that_is_too_old_is_refused() {
 
 /// `--runtime auto`: the image that is here; else it is pulled, then built (above); else the programs; else what was
 /// tried.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn runtimes_are_tried_in_order() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());
@@ -296,8 +293,7 @@ fn a_topology_comes_from_a_file() {
 }
 
 /// Ctrl-C in headless mode, during and after startup: exit code 130 and no leftovers.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, servers = 9)]
 fn interrupted_headless_lab_leaves_nothing() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

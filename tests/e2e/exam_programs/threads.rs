@@ -174,16 +174,14 @@ fn examine(seed: u64) -> String {
     trial["grade"].as_str().expect(&context).to_owned()
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_dead_thread_is_found_as_plain_sql_finds_it() {
     if Backend::Process.is_available() {
         examine_seeds(1..4, examine);
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn a_dead_thread_is_found_as_plain_sql_finds_it_with_more_seeds() {
     if Backend::Process.is_available() {
         examine_seeds(100..130, examine);

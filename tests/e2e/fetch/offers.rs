@@ -127,8 +127,7 @@ fn release_tells_the_version_where_apt_has_no_lists() {
     assert_eq!((code, take_calls(&env).as_str()), (4, "update\n"), "{text}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
     let Some(env) = mock_apt_env() else { return };
     let missing = |machine: &str| {
@@ -248,8 +247,7 @@ fn working_lab_without_docker_prints_no_error_or_advice() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn missing_time_zone_data_is_named() {
     let Some(env) = mock_apt_env() else { return };
     if !require(
@@ -337,8 +335,7 @@ fn pretend_installed(package: &str, depends: &str) -> String {
     )
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn real_apt_fetches_although_the_client_package_is_installed() {
     let Some(env) = bare_env_with("unused", "") else { return };
     fetch_for_real(
@@ -354,8 +351,7 @@ fn real_apt_fetches_although_the_client_package_is_installed() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn real_apt_fetches_despite_unmet_dependencies_and_runs_no_hooks() {
     let Some(env) = bare_env_with("unused", "") else { return };
     let hook = "export APT_CONFIG=$HERE/hook; echo 'APT::Update::Post-Invoke {\"touch $HOME/hook\";};' >$APT_CONFIG";
@@ -365,8 +361,7 @@ fn real_apt_fetches_despite_unmet_dependencies_and_runs_no_hooks() {
     );
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn real_micromamba_writes_only_into_the_cache() {
     let Some(program) = replab_runtime::install::find_in_path("micromamba") else {
         skip("needs micromamba");
@@ -380,8 +375,7 @@ fn real_micromamba_writes_only_into_the_cache() {
 }
 
 /// System V segments are counted in a namespace of their own. macOS has no `/proc/sysvipc`, and only 32 segments.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn no_shared_memory_is_left_where_proc_does_not_list_it() {
     let Some(env) = bare_env() else { return };
     let lesson = env.path().join("short.toml").display().to_string();

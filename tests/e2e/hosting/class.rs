@@ -134,8 +134,7 @@ fn assert_is_isolated(class: &Class, student: &str, other: &str) {
     assert_eq!(addresses_of_server, "");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, servers = 12, browses)]
 fn two_students_play_and_the_teacher_grades_both() {
     let Some((env, image)) = env_and_image("class") else {
         return;
@@ -186,8 +185,7 @@ fn two_students_play_and_the_teacher_grades_both() {
     assert!(class.file("grades/grades.csv").is_file());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn work_survives_a_new_login_the_hub_and_the_culler() {
     let Some((env, image)) = env_and_image("class") else {
         return;
@@ -232,8 +230,7 @@ fn work_survives_a_new_login_the_hub_and_the_culler() {
     assert_eq!(grade(&class), json!([["ada", 1], ["ben", 0]]));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn restart_applies_a_new_list_of_students() {
     // Docker allows no @ in the name of a container.
     const LATECOMER: &str = "ben.o_k@uni.example";

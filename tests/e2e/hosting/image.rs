@@ -13,8 +13,7 @@ use crate::support::terminal::Terminal;
 const SIZE: (u16, u16) = (80, 24);
 const LIST_LABS: [&str; 3] = ["sh", "-c", "ls .local/state/replab/labs; ls .local/state/replab/run"];
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn volume_keeps_progress_and_hand_ins_but_no_dead_lab() {
     let Some((env, image)) = env_and_image("lab") else {
         return;
@@ -52,8 +51,7 @@ fn volume_keeps_progress_and_hand_ins_but_no_dead_lab() {
     assert_eq!(grades["students"][0]["points"], 1, "{grades}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn unknown_user_plays_in_a_small_home() {
     let Some((_env, image)) = env_and_image("lab") else {
         return;
@@ -84,8 +82,7 @@ fn unknown_user_plays_in_a_small_home() {
     assert!(message.lines().next().unwrap().contains("MB are free"), "{message}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn hand_in_reaches_a_folder_of_the_students_own_machine() {
     let Some((env, image)) = env_and_image("lab") else {
         return;
@@ -121,8 +118,7 @@ fn hand_in_reaches_a_folder_of_the_students_own_machine() {
 }
 
 /// The other tests give the Dockerfile the program that is built already.
-#[lab_test]
-#[ignore = "long: the nightly suite runs it"]
+#[lab_test(nightly)]
 fn dockerfile_compiles_replab() {
     if !Backend::Docker(18).is_available() {
         return;

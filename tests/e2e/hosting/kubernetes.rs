@@ -79,8 +79,7 @@ fn can_run_cluster() -> bool {
         )
 }
 
-#[lab_test]
-#[ignore = "long: the nightly suite runs it"]
+#[lab_test(nightly, browses)]
 fn seats_run_on_two_nodes_and_a_deleted_pod_keeps_its_progress() {
     if !can_run_cluster() {
         return;

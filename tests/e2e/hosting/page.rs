@@ -23,8 +23,7 @@ fn until_clipboard_has(tab: &Tab, text: &str) {
     tab.browser().until(&format!("{read}, window.copied === {text:?}"));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn a_seat_behaves_like_a_web_page() {
     let Some((env, image)) = env_and_image("class") else {
         return;

@@ -28,8 +28,7 @@ const MISTAKES: [(Mistake, &str); 10] = [
     ),
 ];
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn wrong_settings_are_named() {
     let Some((env, image)) = env_and_image("class") else {
         return;
@@ -62,8 +61,7 @@ fn wrong_settings_are_named() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn full_disk_refuses_a_seat_with_a_message() {
     let Some((env, image)) = env_and_image("class") else {
         return;

@@ -18,8 +18,7 @@ fn api_status(tab: &Tab, method: &str, path: &str) -> Value {
     ))
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn teacher_sees_votes_and_names_and_can_only_stop_seats() {
     let Some((env, image)) = env_and_image("class") else {
         return;
@@ -74,8 +73,7 @@ fn teacher_sees_votes_and_names_and_can_only_stop_seats() {
     wait_until("the seat has stopped", || !class.has_seat("adele"));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn a_new_password_ends_only_that_students_sessions() {
     let Some((env, image)) = env_and_image("class") else {
         return;

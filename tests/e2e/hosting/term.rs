@@ -118,8 +118,7 @@ fn resume(tab: &Tab, number: &str) {
     tab.keys("y");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn a_term_ends_with_the_expected_grades() {
     if !require_privileged(rustix::process::geteuid().is_root(), "backing up a class needs root") {
         return;
@@ -216,8 +215,7 @@ fn restore_without_owners(term: &Term) {
     term.assert_grades();
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, browses)]
 fn files_of_the_last_release_keep_their_progress_and_grades() {
     let Some((env, image)) = env_and_image("class") else {
         return;

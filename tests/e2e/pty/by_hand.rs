@@ -533,8 +533,7 @@ const ORDER_OF_CHECKS: &[Detour] = &[
     ),
 ];
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_turn_accepts_another_way_to_its_effect() {
     const RULE: &str = r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#;
     const OTHER_WAYS: &[(&str, Detour)] = &[
@@ -555,73 +554,79 @@ macro_rules! lessons {
         const PLAYED: &[(&str, &[Detour])] = &[$(($lesson, $detours)),*];
         $(lessons!(@tests $name, $lesson, $detours, $backends);)*
     };
-    (@tests $name:ident, $lesson:literal, $detours:expr, [$($test:ident),*]) => {
+    (@tests $name:ident, $lesson:literal, $detours:expr, [$($test:ident: $tier:ident),*]) => {
         mod $name {
             use super::*;
 
             $(
-                #[lab_test]
-                #[ignore = "long: the extended suite runs it"]
+                #[lab_test(tier = crate::runner::Tier::$tier, lesson = $lesson, on = lessons!(@backend $test))]
                 fn $test() {
-                    let backend = match stringify!($test) {
-                        "as_processes" => Backend::Process,
-                        "under_patroni" => Backend::Patroni(patroni::INSTALLED.for_lesson($lesson)),
-                        _ => Backend::Docker(18),
+                    let backend = match lessons!(@backend $test) {
+                        Backend::Patroni(setup) => Backend::Patroni(setup.for_lesson($lesson)),
+                        other => other,
                     };
                     play(backend, $lesson, $detours);
                 }
             )*
         }
     };
+    (@backend as_processes) => { Backend::Process };
+    (@backend in_docker_18) => { Backend::Docker(18) };
+    (@backend under_patroni) => { Backend::Patroni(patroni::INSTALLED) };
+}
+
+/// Whether the lesson of this name is in the table below.
+pub fn is_typed(lesson: &str) -> bool {
+    PLAYED.iter().any(|(number, _)| lesson.starts_with(number))
 }
 
 // Some need a newer PostgreSQL than Debian 12 has.
 lessons! {
-    lesson_01: "01", FIRST_STEPS, [as_processes, in_docker_18];
-    lesson_02: "02", BY_HAND, [as_processes, in_docker_18];
-    lesson_03: "03", READ_REPLICAS, [as_processes, in_docker_18];
-    lesson_04: "04", &[], [as_processes, in_docker_18];
-    lesson_06: "06", &[], [as_processes, in_docker_18];
-    lesson_07: "07", ASYNC_FAILOVER, [as_processes, in_docker_18];
-    lesson_08: "08", SYNC_BLOCKS, [as_processes, in_docker_18];
-    lesson_09: "09", &[], [as_processes, in_docker_18];
-    lesson_10: "10", &[], [as_processes, in_docker_18];
-    lesson_11: "11", &[], [as_processes, in_docker_18];
-    lesson_12: "12", &[], [as_processes, in_docker_18];
-    lesson_13: "13", &[], [in_docker_18];
-    lesson_14: "14", &[], [as_processes, in_docker_18];
-    lesson_15: "15", &[], [as_processes, in_docker_18];
-    lesson_16: "16", &[], [as_processes, in_docker_18];
-    lesson_18: "18", &[], [as_processes, in_docker_18];
-    lesson_19: "19", &[], [as_processes, in_docker_18];
-    lesson_20: "20", SWITCHOVER, [as_processes, in_docker_18];
-    lesson_21: "21", &[], [as_processes, in_docker_18];
-    lesson_22: "22", DIVERGED, [as_processes, in_docker_18];
-    lesson_23: "23", &[], [as_processes, in_docker_18];
-    lesson_24: "24", &[], [as_processes, in_docker_18];
-    lesson_25: "25", FULL_DISK, [as_processes, in_docker_18];
-    lesson_26: "26", &[], [as_processes, in_docker_18];
-    lesson_31: "31", &[], [in_docker_18];
-    lesson_33: "33", &[], [in_docker_18];
-    lesson_35: "35", NOT_A_BACKUP, [as_processes, in_docker_18];
-    lesson_36: "36", &[], [as_processes, in_docker_18];
-    lesson_37: "37", &[], [as_processes, in_docker_18];
-    lesson_38: "38", PUBLICATION, [as_processes, in_docker_18];
-    lesson_39: "39", &[], [as_processes, in_docker_18];
-    lesson_40: "40", &[], [as_processes, in_docker_18];
-    lesson_58: "58", BUILD_A_STANDBY, [as_processes, in_docker_18];
-    lesson_59: "59", FAIL_OVER, [as_processes, in_docker_18];
-    lesson_60: "60", SUBSCRIBE, [as_processes, in_docker_18];
-    lesson_61: "61", &[], [as_processes, in_docker_18];
-    lesson_62: "62", &[], [as_processes, in_docker_18];
-    lesson_63: "63", DROPPED_TABLE, [as_processes, in_docker_18];
-    lesson_64: "64", LEADER_KEY, [under_patroni];
-    lesson_65: "65", &[], [under_patroni];
-    lesson_67: "67", &[], [under_patroni];
-    lesson_68: "68", NO_FAILOVER, [under_patroni];
-    lesson_69: "69", RESTART_ALL, [under_patroni];
-    lesson_70: "70", HAPROXY, [under_patroni];
-    lesson_71: "71", ORDER_OF_CHECKS, [as_processes, in_docker_18];
+    lesson_01: "01", FIRST_STEPS, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_02: "02", BY_HAND, [as_processes: Short, in_docker_18: Extended];
+    lesson_03: "03", READ_REPLICAS, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_04: "04", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_06: "06", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_07: "07", ASYNC_FAILOVER, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_08: "08", SYNC_BLOCKS, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_09: "09", &[], [as_processes: Short, in_docker_18: Nightly];
+    lesson_10: "10", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_11: "11", &[], [as_processes: Short, in_docker_18: Nightly];
+    lesson_12: "12", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_13: "13", &[], [in_docker_18: Extended];
+    lesson_14: "14", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_15: "15", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_16: "16", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_18: "18", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_19: "19", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_20: "20", SWITCHOVER, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_21: "21", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_22: "22", DIVERGED, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_23: "23", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_24: "24", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_25: "25", FULL_DISK, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_26: "26", &[], [as_processes: Short, in_docker_18: Nightly];
+    lesson_31: "31", &[], [in_docker_18: Extended];
+    lesson_33: "33", &[], [in_docker_18: Extended];
+    lesson_35: "35", NOT_A_BACKUP, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_36: "36", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_37: "37", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_38: "38", PUBLICATION, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_39: "39", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_40: "40", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_58: "58", BUILD_A_STANDBY, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_59: "59", FAIL_OVER, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_60: "60", SUBSCRIBE, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_61: "61", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_62: "62", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_63: "63", DROPPED_TABLE, [as_processes: Extended, in_docker_18: Nightly];
+    lesson_64: "64", LEADER_KEY, [under_patroni: Extended];
+    lesson_65: "65", &[], [under_patroni: Extended];
+    lesson_67: "67", &[], [under_patroni: Extended];
+    lesson_68: "68", NO_FAILOVER, [under_patroni: Extended];
+    lesson_69: "69", RESTART_ALL, [under_patroni: Extended];
+    lesson_70: "70", HAPROXY, [under_patroni: Extended];
+    lesson_71: "71", ORDER_OF_CHECKS, [as_processes: Extended, in_docker_18: Nightly];
 }
 
 #[lab_test]

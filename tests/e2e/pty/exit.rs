@@ -11,8 +11,7 @@ fn report(env: &TestEnv) -> serde_json::Value {
 }
 
 /// On any exit, nodes are healed and read for the report, and the exit code reflects the result.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn lab_is_evaluated_for_its_report_on_exit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -83,8 +82,7 @@ fn check_every_exit(backend: Backend, both: bool) {
 
 /// The window closes while keys are still being handled: end of input must not block shutdown. This is a race: without
 /// a reader thread, about one run in thirty hung.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn closing_the_window_while_typing_does_not_hang() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -100,14 +98,12 @@ fn every_exit_cleans_up() {
     check_every_exit(Backend::Process, false);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, servers = 6)]
 fn every_exit_cleans_up_processes() {
     check_every_exit(Backend::Process, true);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, servers = 6)]
 fn every_exit_cleans_up_in_docker() {
     check_every_exit(Backend::Docker(18), true);
 }
@@ -138,8 +134,7 @@ fn panic_on_the_screen_removes_the_lab() {
     check_panic(Backend::Process);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn panic_on_the_screen_removes_the_containers() {
     check_panic(Backend::Docker(18));
 }

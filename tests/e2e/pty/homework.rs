@@ -81,8 +81,7 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
     terminal.until_text("replab: wrote ");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn five_hand_ins_from_a_new_lesson_to_the_table() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -150,8 +149,7 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     assert_eq!(learner(3)["questions"][0]["attempts"], 2);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -201,8 +199,7 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     assert!(!out.exists(), "{}", failed.text());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn a_student_gives_up_and_hands_in_no_home_directory() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -280,8 +277,7 @@ fn lessons_from_the_start_screen_are_handed_in_automatically() {
     assert_eq!(student["hand_ins"][0]["flags"], serde_json::json!([]));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_drill_is_graded_by_the_variant_of_its_seed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -372,8 +368,7 @@ fn a_students_copy_resumes_into_another_hand_in_of_the_same_attempt() {
     assert_eq!(grades["students"][0]["hand_ins"][1]["flags"], json!([]));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_drill_keeps_the_seed_of_its_unfinished_attempt_unless_the_course_has_one() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -10,8 +10,7 @@ use crate::support::terminal::Terminal;
 /// Idle mode has a second between two samples, and the usual mode a quarter of that.
 const SLOW_MS: u64 = 900;
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn idle_lab_is_sampled_less_often_until_a_key() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -27,8 +27,7 @@ pub fn until_state(pid: u32, wanted: impl Fn(char) -> bool) {
 
 /// Stopped by Ctrl-Z or a signal, replab releases the terminal and retakes it on resume. The pause is attributed to
 /// replab and triggers no failover.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, alone)]
 fn suspend_and_resume() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

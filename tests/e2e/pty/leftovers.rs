@@ -103,13 +103,12 @@ fn killed_and_cleaned(backend: Backend) {
     env.assert_gone(&[running.lab.clone()].into());
 }
 
-#[lab_test]
+#[lab_test(servers = 6)]
 fn leftover_processes_are_cleaned() {
     killed_and_cleaned(Backend::Process);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, servers = 6)]
 fn leftover_containers_are_cleaned() {
     killed_and_cleaned(Backend::Docker(18));
 }

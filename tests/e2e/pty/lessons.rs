@@ -205,16 +205,14 @@ fn lesson_text_is_fully_visible_at_80x24() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn learner_performs_the_actions() {
     for lesson in ["01", "08", "21", "28"] {
         check_lesson(Backend::Process, SMALL, lesson, true);
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn space_alone_plays_a_lesson() {
     for lesson in ["01", "08", "21", "28"] {
         check_lesson(Backend::Process, SMALL, lesson, false);
@@ -222,8 +220,7 @@ fn space_alone_plays_a_lesson() {
     check_lesson(Backend::Process, LARGE, "01", false);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn lesson_plays_interactively_in_docker() {
     check_lesson(Backend::Docker(18), SMALL, "01", true);
 }
@@ -248,8 +245,7 @@ say = "Hello two"
 "#;
 
 /// Answers a question with a hint and a step back, then jumps to a chapter on a rebuilt cluster.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short)]
 fn question_step_back_and_chapter_jump() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -324,8 +320,7 @@ fn question_step_back_and_chapter_jump() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn the_last_hint_of_the_released_file_44_works_without_consent() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -343,8 +338,7 @@ fn the_last_hint_of_the_released_file_44_works_without_consent() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

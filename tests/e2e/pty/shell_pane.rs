@@ -101,8 +101,7 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     env.assert_gone(&labs);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn editor_works_in_the_pane() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -216,8 +215,7 @@ fn panic_of_the_emulator_ends_only_the_shell() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn pager_says_how_to_quit_and_leaves_its_text() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -102,8 +102,7 @@ fn pull_has_one_progress_bar_and_commands_ignore_the_choice() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn chosen_docker_nodes_start_after_the_pull() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;

@@ -61,8 +61,7 @@ fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
     assert!(code == 2 && err.contains(&file), "{err}");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -80,8 +79,7 @@ fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
     assert!(report(&env).error.unwrap().starts_with("dump.sql:2: ERROR"));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn several_primaries_replicate_the_tables_of_a_dump() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
@@ -101,8 +99,7 @@ fn several_primaries_replicate_the_tables_of_a_dump() {
     assert!(report(&env).error.unwrap().contains("keyless needs a primary key"));
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn advice_names_the_pooler_and_following_it_passes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

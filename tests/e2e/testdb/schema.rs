@@ -137,8 +137,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     assert!(!env.path().join("state").exists());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn every_encoding_and_dump_format_gives_the_same_database() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -204,8 +203,7 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
     assert_refused(&env, "early.sql", "early.sql:2: ERROR:  syntax error");
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn file_that_would_leave_the_database_incomplete_is_refused() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -238,8 +236,7 @@ fn file_that_would_leave_the_database_incomplete_is_refused() {
     }
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 fn schema_is_loaded_in_docker_without_a_local_psql() {
     let Some(env) = TestEnv::on(Backend::Docker(18)).filter(|_| may_mount()) else {
         return;
@@ -264,8 +261,7 @@ fn schema_is_loaded_in_docker_without_a_local_psql() {
 }
 
 /// The dump is four times as large as the memory that replab may use.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly)]
 fn large_dump_is_streamed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

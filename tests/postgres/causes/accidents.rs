@@ -14,36 +14,36 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, finding, result_of};
 
 everywhere! { WriterPlan::default();
-    standby_that_was_a_primary_has_diverged
-    switchover_after_a_restore_in_place_leaves_one_primary;
-    restore_without_a_label_does_not_take_the_clients
-    restore_over_a_standby_does_not_take_the_clients
-    clone_with_an_inherited_target_does_not_take_the_clients
-    failed_start_is_no_clean_stop
-    panic_is_no_stop_by_hand
-    database_that_a_restore_cannot_open_is_named
-    missing_history_file_ends_what_is_restorable
-    archiver_that_stores_nothing_is_reported
-    archiver_that_has_ended_is_broken_before_it_counts_as_stalled
-    restart_warns_of_a_standby_that_streams_only_for_moments
-    rewound_standby_names_the_slot_that_it_waits_for
-    commands_fail_at_once_when_waiting_is_useless
-    role_changes_fail_if_the_new_upstream_refuses_its_standbys
-    switchover_fails_if_the_old_primary_does_not_start
-    rejoin_leaves_a_standby_running_whose_login_is_refused
-    fix_for_a_clone_removes_the_target_that_promoted_it
-    follow_all_names_a_standby_that_does_not_stream_yet
-    rewind_to_an_older_timeline_leaves_no_trace_of_the_newer
-    rejoin_counts_the_rows_of_a_standby_that_cannot_restart
-    deleted_rows_are_not_blamed_on_replication
-    switchover_works_without_the_labs_schema
-    files_shows_a_line_that_another_file_overrides
-    pg_ctl_shows_why_a_standby_did_not_start
-    restore_that_pauses_at_a_raised_setting_is_not_healthy
-    cause_is_found_whatever_the_format_of_the_log
-    full_archive_is_no_full_data_disk
-    fix_for_a_former_primary_saves_its_data
-    fix_for_a_restore_that_shuts_down_keeps_the_dropped_table
+    standby_that_was_a_primary_has_diverged [as_processes: Quick];
+    switchover_after_a_restore_in_place_leaves_one_primary [as_processes: Quick];
+    restore_without_a_label_does_not_take_the_clients;
+    restore_over_a_standby_does_not_take_the_clients;
+    clone_with_an_inherited_target_does_not_take_the_clients;
+    failed_start_is_no_clean_stop [in_docker_18: Short];
+    panic_is_no_stop_by_hand [in_docker_18: Extended];
+    database_that_a_restore_cannot_open_is_named;
+    missing_history_file_ends_what_is_restorable;
+    archiver_that_stores_nothing_is_reported;
+    archiver_that_has_ended_is_broken_before_it_counts_as_stalled;
+    restart_warns_of_a_standby_that_streams_only_for_moments;
+    rewound_standby_names_the_slot_that_it_waits_for;
+    commands_fail_at_once_when_waiting_is_useless;
+    role_changes_fail_if_the_new_upstream_refuses_its_standbys;
+    switchover_fails_if_the_old_primary_does_not_start;
+    rejoin_leaves_a_standby_running_whose_login_is_refused;
+    fix_for_a_clone_removes_the_target_that_promoted_it;
+    follow_all_names_a_standby_that_does_not_stream_yet;
+    rewind_to_an_older_timeline_leaves_no_trace_of_the_newer;
+    rejoin_counts_the_rows_of_a_standby_that_cannot_restart;
+    deleted_rows_are_not_blamed_on_replication;
+    switchover_works_without_the_labs_schema;
+    files_shows_a_line_that_another_file_overrides;
+    pg_ctl_shows_why_a_standby_did_not_start [in_docker_18: Extended];
+    restore_that_pauses_at_a_raised_setting_is_not_healthy;
+    cause_is_found_whatever_the_format_of_the_log;
+    full_archive_is_no_full_data_disk;
+    fix_for_a_former_primary_saves_its_data;
+    fix_for_a_restore_that_shuts_down_keeps_the_dropped_table;
 }
 
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";

@@ -12,7 +12,7 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
 
 use self::list::{Fact, Finding, HealthySetup, LIST, LabShape, ProvokedFailure};
-use crate::runner::{Test, on_two_workers};
+use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::harness::{DEADLINE, Harness};
 use crate::support::patroni::INSTALLED;
 
@@ -23,18 +23,14 @@ const QUIET_MS: u64 = 15_000;
 pub fn generate() -> Vec<Test> {
     let mut tests = Vec::new();
     for failure in &LIST.provoked {
-        tests.push(Test {
-            name: format!("course/failure/{}", failure.name),
-            is_ignored: true,
-            run: Box::new(move || on_two_workers(Box::pin(check_failure(failure)))),
-        });
+        let name = format!("course/failure/{}", failure.name);
+        let run = move || on_two_workers(Box::pin(check_failure(failure)));
+        tests.push(Test::new(name, Declaration::of(failure.tier), run));
     }
     for healthy in &LIST.healthy {
-        tests.push(Test {
-            name: format!("course/healthy/{}", healthy.name),
-            is_ignored: true,
-            run: Box::new(move || on_two_workers(Box::pin(check_healthy(healthy)))),
-        });
+        let name = format!("course/healthy/{}", healthy.name);
+        let run = move || on_two_workers(Box::pin(check_healthy(healthy)));
+        tests.push(Test::new(name, Declaration::of(Tier::Extended), run));
     }
     tests
 }

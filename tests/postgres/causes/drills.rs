@@ -162,25 +162,20 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     harness.close().await;
 }
 
-/// Declares a test for each variant. `cargo test` runs those before the `;;`.
+/// Declares a test for each variant, with tiers as in `everywhere!`.
 macro_rules! cases {
-    ($($short:ident: $short_variant:expr, $short_fact:expr;)* ;; $($long:ident: $variant:expr, $fact:expr;)*) => {
+    ($($name:ident $([$($tiers:tt)*])?: $variant:expr, $fact:expr;)*) => {
         /// The drills and the names of their variants.
-        pub(super) const PLAYED: &[(&str, &str)] = &[$($short_variant,)* $($variant,)*];
-        $(async fn $short(harness: Harness) {
-            play(harness, $short_variant, $short_fact).await;
-        })*
-        $(async fn $long(harness: Harness) {
+        pub(super) const PLAYED: &[(&str, &str)] = &[$($variant,)*];
+        $(async fn $name(harness: Harness) {
             play(harness, $variant, $fact).await;
         })*
-        $(crate::on_backends! { (cfg(all())) shape_of($short_variant.0); $short })*
-        $(crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of($variant.0); $long })*
+        $(on_backends! { shape_of($variant.0); $name $([$($tiers)*])?; })*
     };
 }
 
 cases! {
-    apply_delay: (STALE_REPLICA, "apply-delay"), ("s1", "RecoveryApplyDelay");
-    ;;
+    apply_delay [as_processes: Quick]: (STALE_REPLICA, "apply-delay"), ("s1", "RecoveryApplyDelay");
     slot_missing: (STALE_REPLICA, "slot-missing"), ("s1", "\"standby_1\" does not exist");
     hba_no_entry: (STALE_REPLICA, "hba-no-entry"), ("s1", "no pg_hba.conf entry");
     wrong_password: (STALE_REPLICA, "wrong-password"), ("s1", "password authentication failed");
@@ -192,7 +187,7 @@ cases! {
     waits_for_replay: (HANGING_COMMITS, "waits-for-replay"), ("s1", "RecoveryApplyDelay");
     lock_on_the_primary: (HANGING_COMMITS, "lock"), ("p", "idle in transaction");
     prepared_transaction: (HANGING_COMMITS, "prepared-transaction"), ("p", "payment-4711");
-    archive_command_fails: (FILLING_DISK, "archive-command-fails"), ("p", "/mnt/server/archivedir");
+    archive_command_fails [as_processes: Short]: (FILLING_DISK, "archive-command-fails"), ("p", "/mnt/server/archivedir");
     archiver_ends: (FILLING_DISK, "archiver-ends"), ("p", "wal-upload");
     archive_command_missing: (FILLING_DISK, "archive-command-missing"), ("p", "archive_mode enabled, yet");
     connection_refused: (FILLING_DISK, "connection-refused"), ("s1", "Connection refused");
@@ -200,7 +195,7 @@ cases! {
     archive_command_hangs: (FILLING_DISK, "archive-command-hangs"), ("p", "ArchiveCommand");
     column_missing: (MISSING_ROWS, "column-missing"), ("x", "missing replicated column");
     table_missing: (MISSING_ROWS, "table-missing"), ("x", "\"public.tags\" does not exist");
-    duplicate_key: (MISSING_ROWS, "duplicate-key"), ("x", "already exists");
+    duplicate_key [as_processes: Short]: (MISSING_ROWS, "duplicate-key"), ("x", "already exists");
     subscription_not_refreshed: (MISSING_ROWS, "subscription-not-refreshed"), ("p", "tags");
     lock_on_the_subscriber: (MISSING_ROWS, "lock"), ("x", "export");
     subscription_disabled: (MISSING_ROWS, "subscription-disabled"), ("x", "sub     | f");
@@ -215,7 +210,9 @@ fn every_variant_is_played() {
     }
 }
 
-crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of(STALE_REPLICA); drill_without_a_test_still_counts_the_writes }
+on_backends! { shape_of(STALE_REPLICA);
+    drill_without_a_test_still_counts_the_writes;
+}
 
 async fn drill_without_a_test_still_counts_the_writes(mut harness: Harness) {
     let mut played = script_of(STALE_REPLICA, "apply-delay");

@@ -14,17 +14,16 @@ use super::{findings, problems, until_cause, until_healthy};
 use crate::support::harness::Harness;
 
 everywhere! { WriterPlan::default();
-    ;
-    missing_column_gets_no_fix_that_leaves_old_rows_empty
-    new_primary_that_does_not_archive_is_reported
-    gzipped_archive_is_restored_and_its_gaps_are_found
-    open_transaction_is_not_blamed_on_the_slots_consumer
-    restore_with_a_wrong_path_is_quoted_and_not_rebuilt
-    standby_with_a_wrong_path_to_the_archive_is_quoted
-    missing_standby_signal_is_named
-    pending_restart_names_the_setting_until_the_restart
-    only_the_failing_one_of_two_namesakes_is_reported
-    lock_advice_names_the_table_of_the_process_that_it_names
+    missing_column_gets_no_fix_that_leaves_old_rows_empty;
+    new_primary_that_does_not_archive_is_reported;
+    gzipped_archive_is_restored_and_its_gaps_are_found;
+    open_transaction_is_not_blamed_on_the_slots_consumer;
+    restore_with_a_wrong_path_is_quoted_and_not_rebuilt;
+    standby_with_a_wrong_path_to_the_archive_is_quoted;
+    missing_standby_signal_is_named;
+    pending_restart_names_the_setting_until_the_restart;
+    only_the_failing_one_of_two_namesakes_is_reported;
+    lock_advice_names_the_table_of_the_process_that_it_names;
 }
 
 #[track_caller]

@@ -113,8 +113,7 @@ async fn check(mut harness: Harness, cause: &str, node: &str, steps: Vec<Step>) 
 }
 
 /// The setting exists from PostgreSQL 18 on.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn idle_slot_is_created_again_instead_of_rebuilding() {
     let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await else {
         return;
@@ -132,17 +131,14 @@ async fn idle_slot_is_created_again_instead_of_rebuilding() {
     check(harness, "slot-idle-timeout", "s1", steps).await;
 }
 
-/// Declares a test for each case. `cargo test` runs those before the `;;`.
+/// Declares a test for each case, with tiers as in `everywhere!`.
 macro_rules! cases {
-    ($($short:ident: $short_cause:literal on $short_node:literal, $short_steps:expr;)* ;; $($long:ident: $cause:literal on $node:literal, $steps:expr;)*) => {
-        const PROVOKED: &[&str] = &[$($short_cause,)* $($cause,)*];
-        $(async fn $short(harness: Harness) {
-            check(harness, $short_cause, $short_node, $short_steps).await;
-        })*
-        $(async fn $long(harness: Harness) {
+    ($($name:ident $([$($tiers:tt)*])?: $cause:literal on $node:literal, $steps:expr;)*) => {
+        const PROVOKED: &[&str] = &[$($cause,)*];
+        $(async fn $name(harness: Harness) {
             check(harness, $cause, $node, $steps).await;
         })*
-        everywhere! { WriterPlan::default(); $($short)*; $($long)* }
+        everywhere! { WriterPlan::default(); $($name $([$($tiers)*])?;)* }
     };
 }
 
@@ -155,9 +151,8 @@ fn every_row_is_provoked() {
 }
 
 cases! {
-    hba_no_entry: "hba-no-entry" on "s1", fault_of(STALE_REPLICA, "hba-no-entry");
-    unknown_setting: "unknown-setting" on "s1", fault_of(HANGING_COMMITS, "unknown-setting");
-    ;;
+    hba_no_entry [as_processes: Quick]: "hba-no-entry" on "s1", fault_of(STALE_REPLICA, "hba-no-entry");
+    unknown_setting [as_processes: Quick]: "unknown-setting" on "s1", fault_of(HANGING_COMMITS, "unknown-setting");
     hba_reject: "hba-reject" on "s1",
         run(&["shell p sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
     wrong_password: "wrong-password" on "s1", fault_of(STALE_REPLICA, "wrong-password");
@@ -173,13 +168,13 @@ cases! {
     target_session_attrs: "target-session-attrs" on "s1", conninfo(&format!("target_session_attrs=standby sslpassword={TYPED_PASSWORD}"));
     ssl_required: "ssl-required" on "s1", conninfo("sslmode=require");
     slot_missing: "slot-missing" on "s1", fault_of(STALE_REPLICA, "slot-missing");
-    error_with_logging_collector: "slot-missing" on "s1", steps([
+    error_with_logging_collector [in_docker_18: Extended]: "slot-missing" on "s1", steps([
         reload("s1", "logging_collector = on"),
         append("s1", "primary_slot_name = 'standby_1'", "pg_ctl stop && pg_ctl start"),
     ]);
     slot_active: "slot-active" on "s1", reload("s1", "primary_slot_name = 's2'");
     wal_removed: "wal-removed" on "s1", fault_of(STALE_REPLICA, "wal-removed");
-    slot_lost: "wal-removed" on "s1",
+    slot_lost [in_docker_18: Extended]: "wal-removed" on "s1",
         run(&["stop s1", "set wal_keep_size 0 on p", "set max_slot_wal_keep_size 3MB on p", WRITE_WAL, "shell s1 pg_ctl start"]);
     other_cluster: "other-cluster" on "s1", run(&[
         "shell s1 pg_ctl stop && initdb --no-sync ~/other && rm -r $PGDATA/* && cp -R ~/other/. $PGDATA && touch $PGDATA/standby.signal && \
@@ -228,9 +223,9 @@ cases! {
     library_missing: "library-missing" on "s1", break_start_by_setting("shared_preload_libraries = 'repmgr'");
     library_name_empty: "library-name-empty" on "s1", break_start_by_setting(r#"shared_preload_libraries = '\"\"'"#);
     data_directory_permissions: "data-directory-permissions" on "s1", break_start("chmod 755 .");
-    port_in_use: "port-in-use" on "s1",
+    port_in_use [in_docker_18: Extended]: "port-in-use" on "s1",
         break_start("initdb --no-sync -U replab ~/other && pg_ctl -D ~/other -l ~/other.log -o \"-p $PGPORT -k $HOME/other\" start");
-    lock_file_damaged: "lock-file-damaged" on "s1", run(&["shell s1 pg_ctl stop && : > $PGDATA/postmaster.pid && ! postgres"]);
+    lock_file_damaged [in_docker_18: Extended]: "lock-file-damaged" on "s1", run(&["shell s1 pg_ctl stop && : > $PGDATA/postmaster.pid && ! postgres"]);
     lock_file_removed: "lock-file-removed" on "s1", {
         let connect = "shell s1 for n in $(seq 40); do pg_isready -q || break; sleep 1; done";
         run(&["shell s1 rm $PGDATA/postmaster.pid", connect, connect])
@@ -307,7 +302,7 @@ cases! {
         subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey", "UPDATE notes SET note = 'new'");
     replica_identity_differs: "replica-identity-differs" on "x",
         subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey, ADD PRIMARY KEY (id, note)", "UPDATE notes SET note = 'new'");
-    duplicate_key: "duplicate-key" on "x", fault_of(MISSING_ROWS, "duplicate-key");
+    duplicate_key [in_docker_18: Extended]: "duplicate-key" on "x", fault_of(MISSING_ROWS, "duplicate-key");
     duplicate_key_in_copy: "duplicate-key-in-copy" on "x", {
         let tags = "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)";
         steps([subscribe(tags, tags), run(&["shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"])])

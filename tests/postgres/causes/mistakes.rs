@@ -109,13 +109,12 @@ const COMMANDS: [&str; 9] = [
 ];
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(20), ..WriterPlan::default() };
-    ;
-    seed_1
-    seed_2
-    seed_3
-    seed_4
-    subscriber_seed_1
-    subscriber_seed_2
+    seed_1;
+    seed_2 [as_processes: Nightly];
+    seed_3 [as_processes: Nightly];
+    seed_4 [as_processes: Nightly];
+    subscriber_seed_1;
+    subscriber_seed_2 [as_processes: Nightly];
 }
 
 async fn seed_1(harness: Harness) {
@@ -142,14 +141,12 @@ async fn subscriber_seed_2(harness: Harness) {
     play_with_subscriber(harness, 2).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn patroni_seed_1() {
     play_under_patroni(1).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, multi_thread)]
 async fn patroni_seed_2() {
     play_under_patroni(2).await;
 }

@@ -44,8 +44,7 @@ async fn assert_alarms(harness: &mut Harness, expected: [bool; 3]) {
     }
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn check_pgactivity_agrees_on_slots_lag_and_the_archive() {
     if !require(Path::new(PROGRAM).exists(), "check-pgactivity isn't installed") {
         return;

@@ -15,12 +15,11 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, finding};
 
 everywhere! { WriterPlan::default();
-    ;
-    failing_inspection_is_a_warning
-    half_a_record_is_no_stall
-    hung_connection_is_replaced
-    rule_that_times_out_is_confirmed
-    probes_leave_few_errors_in_the_log
+    failing_inspection_is_a_warning;
+    half_a_record_is_no_stall;
+    hung_connection_is_replaced [as_processes: Short];
+    rule_that_times_out_is_confirmed;
+    probes_leave_few_errors_in_the_log;
 }
 
 const SAMPLER: &str =
@@ -162,8 +161,7 @@ async fn servers_keep_nothing_in_dev_shm() {
 }
 
 /// The lab's only thread is blocked again and again, and the primary takes longer than a sample usually may.
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 async fn overloaded_lab_says_so_and_waits_longer() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), WriterPlan::default()).await
     else {

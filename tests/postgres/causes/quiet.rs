@@ -42,8 +42,7 @@ async fn findings_of(mut harness: Harness) -> BTreeMap<String, u32> {
     seen
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, multi_thread)]
 async fn untouched_labs_have_no_findings_while_all_cores_are_busy() {
     static IS_OVER: AtomicBool = AtomicBool::new(false);
     if engine_or_skip(18).await.is_none() {

@@ -72,16 +72,13 @@ fn subscribe_and_add_table() -> Vec<Step> {
 const LOCK_NOTES: &str = "psql shop -c \"BEGIN; LOCK notes; SELECT pg_sleep(600)\"";
 const REFRESH: &str = "shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'";
 
-/// Declares a test for each case: the node, its state and its cause. `cargo test` runs those before the `;;`.
+/// Declares a test for each case: the node, its state and its cause. The tiers are as in `everywhere!`.
 macro_rules! cases {
-    ($($short:ident: $short_expected:expr, $short_steps:expr;)* ;; $($long:ident: $expected:expr, $steps:expr;)*) => {
-        $(async fn $short(harness: Harness) {
-            check_case(harness, $short_expected, $short_steps).await;
-        })*
-        $(async fn $long(harness: Harness) {
+    ($($name:ident $([$($tiers:tt)*])?: $expected:expr, $steps:expr;)*) => {
+        $(async fn $name(harness: Harness) {
             check_case(harness, $expected, $steps).await;
         })*
-        everywhere! { WriterPlan::default(); $($short)*; $($long)* }
+        everywhere! { WriterPlan::default(); $($name $([$($tiers)*])?;)* }
     };
 }
 
@@ -92,11 +89,10 @@ async fn check_case(mut harness: Harness, (node, symptom, cause): (&str, Symptom
 }
 
 cases! {
-    query_holds_up_replay: ("s1", Symptom::NotReplaying, "recovery-conflict"), fault_of(STALE_REPLICA, "recovery-conflict");
-    ;;
+    query_holds_up_replay [as_processes: Quick]: ("s1", Symptom::NotReplaying, "recovery-conflict"), fault_of(STALE_REPLICA, "recovery-conflict");
     reloaded_hba_file_refuses_only_new_connections: ("p", Symptom::NoLogin, "hba-no-entry-for-clients"),
         run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
-    lock_holds_up_replay: ("s1", Symptom::NotReplaying, "recovery-conflict"),
+    lock_holds_up_replay [in_docker_18: Extended]: ("s1", Symptom::NotReplaying, "recovery-conflict"),
         conflict("READ COMMITTED", &["sql p ALTER TABLE public.stock ADD note text"]);
     delayed_standby_is_behind: ("s1", Symptom::Behind, "apply-delay"), fault_of(STALE_REPLICA, "apply-delay");
     restore_command_hangs: ("s1", Symptom::NotConnected, "restore-command-hangs"), steps([
@@ -123,7 +119,7 @@ cases! {
         run(&[&USE_TRANSACTION_IDS.replace("shell p", "shell s1")]),
     ]);
     published_table_is_not_subscribed: ("x", Symptom::LacksTables, "subscription-not-refreshed"), fault_of(MISSING_ROWS, "subscription-not-refreshed");
-    publication_is_missing_while_nothing_is_written: ("x", Symptom::LacksTables, "publication-missing"),
+    publication_is_missing_while_nothing_is_written [in_docker_18: Extended]: ("x", Symptom::LacksTables, "publication-missing"),
         subscribe("ALTER SUBSCRIPTION sub SET PUBLICATION pub, typo WITH (refresh = false)", "SELECT");
     table_has_left_the_publication: ("x", Symptom::LacksTables, "table-not-published"), subscribe(
         "SELECT",
@@ -144,7 +140,7 @@ cases! {
     ]);
     forgotten_logical_slot_holds_back_only_the_catalogs: ("p", Symptom::HoldsVacuum, "slot-inactive"),
         run(&["sql p SELECT pg_create_logical_replication_slot('old_feed', 'pgoutput')", USE_TRANSACTION_IDS]);
-    lock_holds_up_the_apply_worker: ("x", Symptom::NotApplying, "lock"), fault_of(MISSING_ROWS, "lock");
+    lock_holds_up_the_apply_worker [in_docker_18: Extended]: ("x", Symptom::NotApplying, "lock"), fault_of(MISSING_ROWS, "lock");
     open_transaction_holds_up_the_first_copy: ("x", Symptom::NotCopying, "lock"),
         steps([subscribe_and_add_table(), run(&[OPEN_TRANSACTION, REFRESH])]);
     unreadable_file_hides_the_archive: ("p", Symptom::ArchiveUnchecked, "archive-unreadable"),
@@ -160,24 +156,23 @@ cases! {
 }
 
 everywhere! { WriterPlan::default();
-    ;
-    switchover_is_refused_while_the_archiver_hangs
-    switchover_restarts_a_primary_whose_shutdown_hangs
-    shutdown_names_the_archiver
-    commit_that_holds_a_lock_is_not_offered_for_rollback
-    open_transaction_on_the_primary_is_not_blamed_on_a_standby
-    smart_shutdown_is_no_healthy_server
-    unwritable_archive_is_quoted_and_gets_no_fix
-    advice_for_a_first_copy_works_under_a_foreign_key
-    rejoin_counts_the_rows_of_a_standby_that_never_opens_again
-    old_apply_error_does_not_explain_a_lock
-    prepared_transaction_holds_a_lock
-    publication_has_no_tables
-    missing_table_stays_a_problem_during_a_lock
-    conflict_names_no_session_if_several_databases_have_readers
-    slow_archive_command_is_not_called_hanging
-    switchover_waits_for_a_slow_archiver
-    shutdown_with_a_failing_archiver_ends
+    switchover_is_refused_while_the_archiver_hangs;
+    switchover_restarts_a_primary_whose_shutdown_hangs;
+    shutdown_names_the_archiver;
+    commit_that_holds_a_lock_is_not_offered_for_rollback;
+    open_transaction_on_the_primary_is_not_blamed_on_a_standby;
+    smart_shutdown_is_no_healthy_server;
+    unwritable_archive_is_quoted_and_gets_no_fix;
+    advice_for_a_first_copy_works_under_a_foreign_key;
+    rejoin_counts_the_rows_of_a_standby_that_never_opens_again;
+    old_apply_error_does_not_explain_a_lock;
+    prepared_transaction_holds_a_lock;
+    publication_has_no_tables;
+    missing_table_stays_a_problem_during_a_lock;
+    conflict_names_no_session_if_several_databases_have_readers;
+    slow_archive_command_is_not_called_hanging;
+    switchover_waits_for_a_slow_archiver;
+    shutdown_with_a_failing_archiver_ends;
 }
 
 async fn prepared_transaction_holds_a_lock(mut harness: Harness) {
@@ -470,8 +465,7 @@ async fn two_primaries() -> Option<Harness> {
     Some(harness)
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn faults_of_planned_subscriptions() {
     let Some(mut lab) = two_primaries().await else { return };
     let harness = &mut lab;
@@ -526,8 +520,7 @@ async fn faults_of_planned_subscriptions() {
 }
 
 /// A parallel apply worker waits for a lock until the publisher's transaction continues, which is no fault.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn open_transaction_that_is_applied_in_parallel_is_no_problem() {
     let Some(mut harness) = two_primaries().await else {
         return;
@@ -551,8 +544,7 @@ async fn open_transaction_that_is_applied_in_parallel_is_no_problem() {
 }
 
 /// The fault of incident 47.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn publisher_waits_for_a_slot_that_does_not_exist() {
     let Some(mut harness) = two_primaries().await else {
         return;

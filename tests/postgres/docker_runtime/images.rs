@@ -7,13 +7,22 @@ use replab_runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _,
 
 use super::reconnect::behind_proxy;
 use super::{Lab, assert_confined, name, query};
+use crate::support::env::raw_engine;
 use crate::support::images::engine_or_skip;
+use crate::support::skip::skip_even_on_ci;
 
 /// The recipe's own check: what the official image guarantees, and that this one is of the present recipe.
 async fn image_keeps_the_contract(major: u32) {
     let Some((engine, image)) = engine_or_skip(major).await else {
         return;
     };
+
+    let inspected = raw_engine().await.unwrap().inspect_image(&image.name).await.unwrap();
+    let labels = inspected.config.unwrap().labels.unwrap_or_default();
+    if !labels.keys().any(|label| label.starts_with("replab.")) {
+        skip_even_on_ci("the official image stands in for the one that replab builds");
+        return;
+    }
 
     let mut check = tokio::process::Command::new("bash");
     check
@@ -36,27 +45,23 @@ async fn image_keeps_the_contract(major: u32) {
     println!("{}", reported.lines().last().unwrap_or_default());
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 async fn the_image_of_17_keeps_the_contract() {
     image_keeps_the_contract(17).await;
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 async fn the_image_of_18_keeps_the_contract() {
     image_keeps_the_contract(18).await;
 }
 
-#[lab_test]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended)]
 async fn the_image_of_19_keeps_the_contract() {
     image_keeps_the_contract(19).await;
 }
 
 /// Its connections stay open, and nothing comes through them: only the pings can detect it.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn hung_engine_is_reported() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
@@ -74,21 +79,20 @@ async fn hung_engine_is_reported() {
 
 #[lab_test]
 async fn unreachable_registry_is_reported() {
-    let Some((engine, _)) = engine_or_skip(17).await else {
+    let Some((engine, _)) = engine_or_skip(18).await else {
         return;
     };
 
     let choice = ImageChoice {
         explicit: Some("127.0.0.1:1/nothing".into()),
-        major: 17,
+        major: 18,
     };
     let err = docker::pull(&engine, &choice, |_| {}).await.expect_err("no registry");
     assert!(err.why.contains("refused") && err.hint.is_some(), "{err}");
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn template_builder_is_confined() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
@@ -101,8 +105,7 @@ async fn template_builder_is_confined() {
 }
 
 /// Killed while it asks an image for its version, replab leaves a container: confined, and there for `clean` to find.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn version_probe_is_confined_and_cleanable() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
@@ -134,8 +137,7 @@ async fn version_probe_is_confined_and_cleanable() {
 }
 
 /// Another program may take a node's port between its choice and its start; and nodes that are made at once share none.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn taken_port_is_replaced() {
     let Some((engine, image)) = engine_or_skip(17).await else {
         return;

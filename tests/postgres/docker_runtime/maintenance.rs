@@ -61,8 +61,7 @@ impl Lab {
     }
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn maintenance_does_not_restart_the_container() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
     lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
@@ -102,8 +101,7 @@ async fn maintenance_does_not_restart_the_container() {
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn failures_in_a_held_container_are_reported() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
     let hold = lab.runtime.hold(&p).await.expect("held");
@@ -147,8 +145,7 @@ async fn failures_in_a_held_container_are_reported() {
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn a_server_from_a_shell_is_supervised_like_any_other() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
     // pg_ctl returns just before the postmaster exits.
@@ -189,8 +186,7 @@ async fn a_server_from_a_shell_is_supervised_like_any_other() {
 }
 
 /// A node's first files and the script of a program survive the closing of their connections.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn input_survives_an_engine_that_drops_data_on_close() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;

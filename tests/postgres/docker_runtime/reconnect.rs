@@ -24,8 +24,7 @@ pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab
     (lab, proxy, p)
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn lost_engine_is_reported_and_states_refresh_afterwards() {
     let Some((engine, image)) = engine_or_skip(17).await else {
         return;

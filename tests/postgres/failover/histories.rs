@@ -12,10 +12,9 @@ use super::{
 use crate::support::harness::{Harness, name};
 
 everywhere! { steady();
-    ;
-    two_primaries
-    two_histories_with_one_timeline_id
-    missing_wal_includes_external_writes
+    two_primaries;
+    two_histories_with_one_timeline_id;
+    missing_wal_includes_external_writes;
 }
 
 /// A program's commit that only the old primary had: how much WAL is missing, by the servers' own positions.

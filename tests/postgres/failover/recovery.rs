@@ -10,12 +10,11 @@ use super::{
 use crate::support::journal::HasJournal as _;
 
 everywhere! { WriterPlan { clients: 1, rate: Rate::PerSecond(50), ..WriterPlan::default() };
-    delayed_standby_survives_handovers
-    ;
-    heal_leaves_a_standby_at_its_recovery_target
-    failover_keeps_wal_beyond_a_recovery_target
-    election_waits_until_a_restarted_standby_has_replayed_its_wal
-    rejoin_counts_the_unreplayed_rows_of_a_delayed_standby
+    delayed_standby_survives_handovers [as_processes: Quick];
+    heal_leaves_a_standby_at_its_recovery_target;
+    failover_keeps_wal_beyond_a_recovery_target;
+    election_waits_until_a_restarted_standby_has_replayed_its_wal;
+    rejoin_counts_the_unreplayed_rows_of_a_delayed_standby;
 }
 
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";

@@ -12,9 +12,8 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { steady();
-    ;
-    the_old_primary_is_rewound
-    node_is_rebuilt_when_rewind_fails
+    the_old_primary_is_rewound [as_processes: Short, in_docker_18: Short];
+    node_is_rebuilt_when_rewind_fails [as_processes: Short, in_docker_18: Extended];
 }
 
 /// p is cut off with writes of its own, dies, and s1 takes over; how many rows only p has.

@@ -16,11 +16,10 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, failure_of};
 
 everywhere! { steady();
-    promotion_overrides_what_holds_replay_back
-    ;
-    node_without_wal_for_rewind_is_rebuilt
-    absent_standby_is_repointed
-    a_standby_that_is_ahead_cannot_follow
+    promotion_overrides_what_holds_replay_back [as_processes: Quick];
+    node_without_wal_for_rewind_is_rebuilt;
+    absent_standby_is_repointed [as_processes: Short];
+    a_standby_that_is_ahead_cannot_follow;
 }
 
 /// p's WAL before the fork is gone, so pg_rewind fails and p is rebuilt. Its own rows are counted first.
@@ -74,8 +73,7 @@ async fn node_without_wal_for_rewind_is_rebuilt(mut harness: Harness) {
 }
 
 /// A node killed while its rows are being counted keeps them: nothing is concluded or discarded.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn node_killed_during_counting_keeps_its_rows() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else {
         return;
@@ -259,8 +257,7 @@ async fn promotion_overrides_what_holds_replay_back(mut harness: Harness) {
 }
 
 /// If the old primary can't be fenced, no standby is promoted: it may still acknowledge writes.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(short, multi_thread)]
 async fn no_promotion_without_fencing() {
     let topology = replab_model::cluster::nodes::topology::Topology::primary_with_standbys(2);
     let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else {

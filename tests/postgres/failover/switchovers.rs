@@ -16,11 +16,10 @@ use super::{
 use crate::support::harness::{Harness, name};
 
 everywhere! { steady();
-    switchover_loses_nothing
-    ;
-    switchover_waits_for_one_that_is_behind
-    lossy_switchover_is_aborted
-    a_laggard_is_promoted_with_a_warning
+    switchover_loses_nothing [as_processes: Quick, in_docker_18: Short];
+    switchover_waits_for_one_that_is_behind [as_processes: Short];
+    lossy_switchover_is_aborted [as_processes: Short];
+    a_laggard_is_promoted_with_a_warning;
 }
 
 async fn switchover_loses_nothing(mut harness: Harness) {

@@ -8,8 +8,7 @@ use replab_model::cluster::symptom::Symptom;
 use crate::support::harness::Harness;
 use crate::support::journal::finding;
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn blocking_session_is_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(0), WriterPlan::default()).await
     else {

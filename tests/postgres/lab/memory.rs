@@ -9,8 +9,7 @@ use crate::support::journal::HasJournal as _;
 
 const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM generate_series(1, 900000)";
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn out_of_memory_query_is_reported() {
     let quiet = WriterPlan {
         paused: true,

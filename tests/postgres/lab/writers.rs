@@ -8,8 +8,7 @@ use super::{ROWS, acked, no_commit_waits, quiesce, steady};
 use crate::support::harness::{DEADLINE, Harness, name};
 
 everywhere! { steady();
-    ;
-    writers_and_settings
+    writers_and_settings [as_processes: Short];
 }
 
 async fn writers_and_settings(mut harness: Harness) {

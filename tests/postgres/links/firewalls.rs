@@ -17,8 +17,7 @@ use crate::support::journal::HasJournal as _;
 
 /// A firewall drops traffic from containers to this host, so the lab uses sidecar relays and says so. Killing the
 /// sidecar cuts all links until it is replaced.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn firewalled_containers_use_sidecar_relays() {
     if !Firewall::is_available() {
         return;
@@ -67,8 +66,7 @@ async fn firewalled_containers_use_sidecar_relays() {
 }
 
 /// The same where relays must be on the host: the lab comes up with direct links, says why, and refuses their faults.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     if !Firewall::is_available() {
         return;
@@ -127,8 +125,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
 }
 
 /// A firewall that appears later is reported as the reason why a standby can't reach its new upstream.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn late_firewall_is_reported() {
     if !Firewall::is_available() {
         return;
@@ -150,8 +147,7 @@ async fn late_firewall_is_reported() {
 
 /// A standby that has given up on a frozen upstream connects again and gets no answer: it has reached this host all the
 /// same.
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn frozen_upstream_is_not_a_firewall() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
     else {

@@ -19,8 +19,7 @@ async fn assert_refused(servers: &mut Servers, command: &str, reason: &str) {
     assert!(why.contains(reason), "{command}: {why}");
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -95,8 +94,7 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
     servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn ddl_creates_and_truncates_over_a_slow_link() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -120,8 +118,7 @@ async fn ddl_creates_and_truncates_over_a_slow_link() {
     servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn ddl_keeps_filters_and_reads_replica_identities() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -187,8 +184,7 @@ async fn ddl_keeps_filters_and_reads_replica_identities() {
     servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn diff_says_when_row_security_hides_rows() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -214,8 +210,7 @@ async fn diff_says_when_row_security_hides_rows() {
     servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn last_writer_converges_for_large_values() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -243,8 +238,7 @@ async fn last_writer_converges_for_large_values() {
     servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn waiting_statements_name_their_lock_and_sampling_continues() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
@@ -323,8 +317,7 @@ async fn follow_advice(servers: &mut Servers, error: &str) {
     }
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn ddl_that_fails_halfway_says_how_to_finish() {
     let Some(mut servers) = Servers::start(18).await else {
         return;

@@ -308,8 +308,7 @@ async fn dumps_agree_with_what_is_reported() {
     run(18, 1, 4).await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(nightly, multi_thread)]
 async fn dumps_agree_with_what_is_reported_with_more_seeds() {
     for seed in 2..5 {
         run(18, seed, 32).await;

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use crate::runner::Tier;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
@@ -46,6 +47,20 @@ struct Cell {
 /// can't use.
 pub fn exists(backend: Backend, fault: &MatrixFault, mode: &Mode) -> bool {
     backend != Backend::Process || !(mode.has_masters() || matches!(fault.injection, Injection::Engine))
+}
+
+/// The extended suite plays each cell once, as processes if it can. Containers have their own code for signals and
+/// addresses, so three cells are also played there.
+pub fn tier(backend: Backend, fault: &MatrixFault, mode: &Mode) -> Tier {
+    match (backend, fault.key, mode.name) {
+        (Backend::Process, "kill-primary", "ANY")
+        | (Backend::Process, "kill-standby" | "pause-replay", "FIRST")
+        | (Backend::Docker(_), "cut-group", "FIRST")
+        | (Backend::Docker(_), "freeze-primary", "async")
+        | (Backend::Docker(_), "kill-backend", "ANY") => Tier::Short,
+        (Backend::Docker(_), ..) if exists(Backend::Process, fault, mode) => Tier::Nightly,
+        _ => Tier::Extended,
+    }
 }
 
 pub fn backend_name(backend: Backend) -> String {

@@ -23,7 +23,7 @@ most recent writes.
 #[lab_test]
 fn manual_matches_the_fault_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/faults.md");
-    if crate::extended::is_blessing() {
+    if crate::runner::is_blessing() {
         fs::write(path, render()).unwrap();
     }
     assert_eq!(fs::read_to_string(path).unwrap(), render());

@@ -147,9 +147,8 @@ async fn play(seed: u64) {
 }
 
 macro_rules! seeds {
-    ($($name:ident: $seed:literal,)*) => {$(
-        #[ignore = "long: the extended suite runs it"]
-        #[lab_test(multi_thread)]
+    ($($name:ident [$tier:ident]: $seed:literal,)*) => {$(
+        #[lab_test(tier = crate::runner::Tier::$tier, multi_thread, without_docker)]
         async fn $name() {
             play($seed).await;
         }
@@ -157,16 +156,16 @@ macro_rules! seeds {
 }
 
 seeds! {
-    seed_01: 1,
-    seed_02: 2,
-    seed_03: 3,
-    seed_04: 4,
-    seed_05: 5,
-    seed_06: 6,
-    seed_07: 7,
-    seed_08: 8,
-    seed_09: 9,
-    seed_10: 10,
+    seed_01 [Extended]: 1,
+    seed_02 [Nightly]: 2,
+    seed_03 [Nightly]: 3,
+    seed_04 [Nightly]: 4,
+    seed_05 [Nightly]: 5,
+    seed_06 [Nightly]: 6,
+    seed_07 [Nightly]: 7,
+    seed_08 [Nightly]: 8,
+    seed_09 [Nightly]: 9,
+    seed_10 [Nightly]: 10,
 }
 
 fn is_about_etcd(kind: &EntryKind) -> bool {

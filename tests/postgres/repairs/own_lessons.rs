@@ -42,9 +42,9 @@ goal = { sql = "SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_r
 test = ["nothing-lost", "rows-arrive b"]
 "#;
 
-crate::on_backends! { (ignore = "long: the extended suite runs it") shape_of("60");
-    new_rows_fit_a_teachers_tables_and_use_its_role
-    tables_that_could_not_be_saved_are_not_called_complete
+on_backends! { shape_of("60");
+    new_rows_fit_a_teachers_tables_and_use_its_role;
+    tables_that_could_not_be_saved_are_not_called_complete;
 }
 
 async fn new_rows_fit_a_teachers_tables_and_use_its_role(mut harness: Harness) {
@@ -90,8 +90,7 @@ async fn tables_that_could_not_be_saved_are_not_called_complete(mut harness: Har
     harness.close().await;
 }
 
-#[lab_test(multi_thread)]
-#[ignore = "long: the extended suite runs it"]
+#[lab_test(extended, multi_thread)]
 async fn servers_that_are_kept_during_a_test_all_run() {
     let lesson = r#"
         title = "T"

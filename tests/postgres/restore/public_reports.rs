@@ -6,11 +6,10 @@ use super::{Harness, Rate, WriterPlan, assert_refused, counts, start_archiving, 
 use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
-    ;
-    command_that_copies_nothing_leaves_a_hole
-    hole_of_a_failover_is_filled_from_the_new_primary
-    time_without_a_later_commit_or_an_offset_is_explained
-    truncated_segment_does_not_count_as_archived
+    command_that_copies_nothing_leaves_a_hole;
+    hole_of_a_failover_is_filled_from_the_new_primary;
+    time_without_a_later_commit_or_an_offset_is_explained;
+    truncated_segment_does_not_count_as_archived;
 }
 
 async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {

@@ -10,10 +10,9 @@ use std::collections::BTreeSet;
 use super::{Harness, Rate, WriterPlan, counts, name, start_archiving, write};
 
 everywhere! { WriterPlan { clients: 3, rate: Rate::PerSecond(200), paused: true, ..WriterPlan::default() };
-    ;
-    seed_1
-    seed_2
-    seed_3
+    seed_1;
+    seed_2 [as_processes: Nightly];
+    seed_3 [as_processes: Nightly];
 }
 
 async fn seed_1(harness: Harness) {

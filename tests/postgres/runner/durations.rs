@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 
-use super::demand::Demand;
 use super::{Test, all_tests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/postgres/durations.txt");
@@ -24,12 +23,12 @@ pub fn load() -> Durations {
     durations
 }
 
-/// Sorts within each [`Demand::phase`].
+/// Sorts within each [phase](super::demand::Demand::phase).
 pub fn sort_longest_first(tests: &mut [Test]) {
     let durations = load();
     tests.sort_by_cached_key(|test| {
         (
-            Demand::of(&test.name).phase(),
+            test.declaration.demand().phase(),
             Reverse(durations.get(&test.name)),
             test.name.clone(),
         )

@@ -1,6 +1,5 @@
 //! The runner, tested by running this binary on the samples below.
 
-use std::cmp::Reverse;
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -9,8 +8,6 @@ use std::process::Command;
 use rustix::process::{Signal, getppid, kill_process};
 use tokio::runtime::Handle;
 
-use super::demand::{Demand, Networks, WHOLE_MACHINE};
-use super::durations;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::skip::{SUMMARY, skip};
 
@@ -20,8 +17,7 @@ const SAMPLE: &str = "runner::tests::sample";
 /// Precedes a path in the output of `sample` that the runner must remove.
 const LEFTOVER: &str = "leftover: ";
 
-#[lab_test]
-#[ignore = "the runner's tests run it"]
+#[lab_test(manual)]
 fn sample() {
     println!("the sample's output");
     let behaviour = std::env::var(BEHAVIOUR).unwrap_or_default();
@@ -100,7 +96,7 @@ fn skipped_test_is_counted_with_its_reason_and_never_passes() {
 #[lab_test]
 fn options_of_libtest_work() {
     let listed = |words: &[&str]| run("", "", &[&["--list"], words].concat()).1;
-    assert_eq!(listed(&["--ignored", "runner::"]), format!("{SAMPLE}: test\n"));
+    assert_eq!(listed(&["--ignored", "runner::tests::sa"]), format!("{SAMPLE}: test\n"));
     assert_eq!(listed(&["--exact", "runner::tests::sampl"]), "");
     assert_eq!(
         listed(&[SAMPLE, "runner::tests::async", "--skip", "multi", "--include-ignored"])
@@ -151,52 +147,9 @@ fn sigterm_ends_the_running_test_and_what_it_started() {
     assert_cleaned_up(&output);
 }
 
-/// The tests that the extended suite would run with these arguments, in order.
-fn list_extended(words: &[&str]) -> Vec<String> {
-    let (succeeded, output) = run("", "", &[&["--extended", "--list"], words].concat());
-    assert!(succeeded, "{output}");
-    let names = output.lines().filter_map(|line| line.strip_suffix(": test"));
-    names.map(str::to_owned).collect()
-}
-
-#[lab_test]
-fn extended_suite_has_the_long_tests_and_starts_with_the_longest() {
-    let names = list_extended(&[]);
-    let has = |prefix, suffix| {
-        names
-            .iter()
-            .any(|name| name.starts_with(prefix) && name.ends_with(suffix))
-    };
-    assert!(has("lesson/processes/01", ""));
-    assert!(has("links::", "in_docker_18"));
-    assert!(has("slots::", "in_docker_17"));
-    assert!(!has("links::", "in_docker_17"));
-    assert!(!has("runner::", ""));
-
-    let durations = durations::load();
-    assert!(durations.contains_key(&names[0]));
-    assert_eq!(Demand::of(&names[0]).networks, Networks::Exclusive);
-    assert_eq!(Demand::of(names.last().unwrap()).servers, WHOLE_MACHINE);
-    assert!(names.is_sorted_by_key(|name| (Demand::of(name).phase(), Reverse(durations.get(name)))));
-
-    let repeat = "links::traffic_is_counted::in_docker_17".to_owned();
-    assert!(list_extended(&["--all-combinations"]).contains(&repeat));
-}
-
-#[lab_test]
-fn shards_partition_the_extended_suite() {
-    let mut sharded = ["1/3", "2/3", "3/3"]
-        .map(|shard| list_extended(&["--shard", shard]))
-        .concat();
-    let mut all = list_extended(&[]);
-    sharded.sort();
-    all.sort();
-    assert_eq!(sharded, all);
-
-    for invalid in ["0/3", "4/3", "3"] {
-        let (succeeded, output) = run("", "", &["--extended", "--list", "--shard", invalid]);
-        assert!(!succeeded && output.contains("expected I/N"), "{output}");
-    }
+#[lab_test(short)]
+fn suite_runs_as_an_ordinary_user() {
+    assert!(!rustix::process::geteuid().is_root());
 }
 
 #[lab_test]

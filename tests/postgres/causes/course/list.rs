@@ -8,8 +8,7 @@ use replab_scenario::SHIPPED;
 use replab_scenario::recipes::SHIPPED_RECIPES;
 use serde::Deserialize;
 
-use crate::extended::is_blessing;
-use crate::runner::all_tests;
+use crate::runner::{Tier, all_tests, is_blessing};
 
 const MANUAL_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/findings.md");
 const TABLE_HEADER: &str = "| not reported | lessons and recipes | why |\n|---|---|---|\n";
@@ -45,6 +44,8 @@ pub(super) struct ProvokedFailure {
     pub name: String,
     #[serde(flatten)]
     sources: Sources,
+    #[serde(default)]
+    pub tier: Tier,
     pub lab: LabShape,
     #[serde(default)]
     pub setup: Vec<String>,

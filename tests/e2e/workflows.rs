@@ -1,0 +1,108 @@
+//! The steps of `.github/workflows` that can be tried without GitHub.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::Path;
+use std::process::Command;
+
+use replab_model::cluster::messages::Msg;
+use replab_model::lessons::script::Script;
+use replab_model::{Lab, update};
+use replab_recording::{messages, read_header};
+use replab_report::Report;
+use replab_scenario::{Edition, SHIPPED};
+
+use crate::support::env::{Backend, TestEnv};
+use crate::support::recordings;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// A lesson isn't recorded again when only its texts change, but the manual must show today's. So this test writes
+/// copies of the recordings with those texts into `target/tmp/recordings`, which `pages.yml` then publishes.
+#[lab_test(short, without_docker)]
+fn recordings_for_the_manual_get_todays_texts() {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("recordings");
+    fs::create_dir_all(&dir).unwrap();
+
+    for (lesson, _) in SHIPPED {
+        let file = format!("{lesson}.replab");
+        let recording = fs::read(format!("{ROOT}/tests/recordings/{file}")).unwrap();
+        let today = replab_scenario::load_for_edition(lesson, Edition::default())
+            .unwrap()
+            .script;
+
+        let (copy, end) = with_texts_of(&today, &recording);
+        let played = end.shared.lesson().unwrap();
+        assert!(played.steps == today.steps, "{lesson} has kept its old texts");
+        assert!(
+            played.is_over() && Report::from_lab(&end).is_success(),
+            "{lesson} doesn't replay with today's steps: record it again"
+        );
+        fs::write(dir.join(file), copy).unwrap();
+    }
+
+    assert_workflow_writes_pages_without_servers();
+}
+
+/// Returns the new recording, and the lab at its end.
+fn with_texts_of(today: &Script, recording: &[u8]) -> (Vec<u8>, Lab) {
+    let (mut header, _) = read_header(recording).unwrap();
+    header.title = Some(today.title.clone());
+
+    let mut messages: Vec<_> = messages(recording).collect();
+    let (_, Msg::Open(config)) = &mut messages[0] else {
+        panic!("a recording begins by opening its lab");
+    };
+    let script = config.script.as_mut().unwrap();
+    script.title.clone_from(&today.title);
+    script.summary.clone_from(&today.summary);
+    script.steps.clone_from(&today.steps);
+    let copy = recordings::encode(&header, &messages);
+
+    let mut lab = Lab::default();
+    for (at, msg) in messages {
+        update(&mut lab, at, msg);
+    }
+    (copy, lab)
+}
+
+fn assert_workflow_writes_pages_without_servers() {
+    let env = TestEnv::prepared(Backend::Process);
+    fs::create_dir(env.path().join("target")).unwrap();
+    symlink(env!("CARGO_TARGET_TMPDIR"), env.path().join("target/tmp")).unwrap();
+
+    let mut lines = include_str!("../../.github/workflows/pages.yml").lines();
+    let (_, arguments) = lines.find_map(|line| line.split_once("release/replab ")).unwrap();
+    let mut replab = env.replab(&arguments.split(' ').collect::<Vec<_>>());
+    replab
+        .args(["30", "68", "--pg-bin", "/nowhere"])
+        .current_dir(env.path());
+
+    assert!(replab.status().unwrap().success());
+    assert!(env.path().join("target/lessons/68-no-failover-came.html").exists());
+}
+
+/// The build and the `docker` command are mocks.
+#[lab_test]
+fn official_image_is_used_only_when_debian_has_dropped_the_version() {
+    for (build_status, expected_status, is_tagged) in [(0, 0, false), (1, 1, false), (3, 0, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let write_script = |path: &str, text: &str| {
+            let file = dir.path().join(path);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(&file, text).unwrap();
+            fs::set_permissions(file, Permissions::from_mode(0o755)).unwrap();
+        };
+        write_script(".ci/image", include_str!("../../.ci/image"));
+        write_script("assets/image/build.sh", &format!("exit {build_status}"));
+        write_script("bin/docker", "#!/bin/sh\necho \"$@\" >>calls");
+
+        let path = format!("{}/bin:{}", dir.path().display(), std::env::var("PATH").unwrap());
+        let status = Command::new(dir.path().join(".ci/image")).env("PATH", path).status();
+        assert_eq!(status.unwrap().code(), Some(expected_status));
+
+        let calls = fs::read_to_string(dir.path().join("calls")).unwrap_or_default();
+        let tagging = "pull postgres:18\ntag postgres:18 replab/postgres:18\n";
+        assert_eq!(calls.contains(tagging), is_tagged, "{calls}");
+    }
+}

@@ -1,0 +1,100 @@
+//! Which tests each command line selects.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use clap::Parser as _;
+use replab_scenario::SHIPPED;
+
+use super::demand::{Networks, WHOLE_MACHINE};
+use super::options::Options;
+use super::{Declaration, Test, Tier, all_tests, durations};
+
+fn select(command_line: &str, tests: Vec<Test>) -> Result<Vec<Test>, String> {
+    let words = ["postgres"].into_iter().chain(command_line.split_whitespace());
+    let options = Options::try_parse_from(words).map_err(|error| error.to_string())?;
+    options.select(tests)
+}
+
+/// Selects from one test for each tier, which is named after it. None if the command line is refused.
+fn select_samples(command_line: &str) -> Option<String> {
+    let tiers = [Tier::Quick, Tier::Short, Tier::Extended, Tier::Nightly, Tier::Manual];
+    let samples = tiers.map(|tier| Test::new(format!("{tier:?}"), Declaration::of(tier), || {}));
+    let selected = select(command_line, samples.into()).ok()?;
+    let names: Vec<_> = selected.into_iter().map(|test| test.name).collect();
+    Some(names.join(" "))
+}
+
+#[lab_test]
+fn options_select_their_tiers() {
+    for (command_line, expected) in [
+        ("", Some("Quick")),
+        ("Short", Some("")),
+        ("--short", Some("Short")),
+        ("--short --add", Some("Short")),
+        ("--short --add t", Some("Extended Short")),
+        ("--short --add Extended typo", None),
+        ("--extended", Some("Extended Short")),
+        ("--extended --skip Sh", Some("Extended")),
+        ("--extended Short Nightly", None),
+        ("--extended --all-combinations", Some("Extended Nightly Short")),
+        ("--extended --all-combinations --shard 1/2", Some("Extended Short")),
+        ("--extended --all-combinations --shard 2/2", Some("Nightly")),
+        ("--extended --shard 0/3", None),
+        ("--extended --shard 4/3", None),
+        ("--extended --shard 3", None),
+        ("--ignored", Some("Extended Manual Nightly Short")),
+        ("--include-ignored Qui Man", Some("Manual Quick")),
+    ] {
+        assert_eq!(select_samples(command_line).as_deref(), expected, "{command_line}");
+    }
+}
+
+#[lab_test]
+fn extended_suite_has_every_lesson_and_case_and_starts_with_the_longest() {
+    let tests = select("--extended", all_tests()).unwrap();
+    let count = |prefix: &str, suffix: &str| {
+        let names = tests.iter().map(|test| &test.name);
+        names
+            .filter(|name| name.starts_with(prefix) && name.ends_with(suffix))
+            .count()
+    };
+
+    for (lesson, _) in SHIPPED {
+        let typed = format!("e2e::pty::by_hand::lesson_{}::", &lesson[..2]);
+        assert!(count("lesson/", lesson) + count(&typed, "") > 0, "{lesson}");
+    }
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases")).unwrap() {
+        let path = file.unwrap().path();
+        let name = format!("/{}", path.file_stem().unwrap().display());
+        assert_eq!(count("case/", &name), 1, "{name}");
+    }
+
+    let durations = durations::load();
+    let demand = |test: &Test| test.declaration.demand();
+    assert!(durations.contains_key(&tests[0].name));
+    assert_eq!(demand(&tests[0]).networks, Networks::Exclusive);
+    assert_eq!(demand(tests.last().unwrap()).servers, WHOLE_MACHINE);
+    assert!(tests.is_sorted_by_key(|test| (demand(test).phase(), Reverse(durations.get(&test.name)))));
+
+    let mut names = BTreeSet::new();
+    for test in all_tests() {
+        assert!(names.insert(test.name.clone()), "two tests are called {}", test.name);
+    }
+}
+
+/// Every filter in the table of areas must match a test, and every slow test must belong to an area.
+#[lab_test]
+fn contributing_has_a_filter_for_every_slow_test() {
+    let page = include_str!("../../../docs/CONTRIBUTING.md");
+    let (_, table) = page.split_once("| filters |\n|---|---|\n").unwrap();
+    let rows = table.lines().take_while(|line| line.starts_with('|'));
+    let filters: Vec<_> = rows.map(|row| row.rsplit('`').nth(1).unwrap()).collect();
+
+    let names = |command_line: &str| -> BTreeSet<String> {
+        let tests = select(command_line, all_tests()).unwrap();
+        tests.into_iter().map(|test| test.name).collect()
+    };
+    let without_area = &names("--extended") - &names(&format!("--short --add {}", filters.join(" ")));
+    assert!(without_area.is_empty(), "{without_area:#?}");
+}
