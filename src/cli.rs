@@ -16,6 +16,7 @@ mod export;
 mod global_options;
 mod help;
 mod homework;
+pub mod output_file;
 mod shell;
 mod testdb;
 mod up;

@@ -1,6 +1,8 @@
 //! Small helpers for files.
 
-use std::io::{self, Read as _};
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use replab_scenario::regular_file;
@@ -10,6 +12,20 @@ pub fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     regular_file::open(path)?.read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Replaces the file in one step with a new one, which has the default permissions.
+pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let dir = path
+        .parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    let mut file = tempfile::Builder::new()
+        .permissions(fs::Permissions::from_mode(0o666))
+        .tempfile_in(dir)?;
+    file.write_all(bytes)?;
+    file.persist(path).map_err(|error| error.error)?;
+    Ok(())
 }
 
 /// Treats an error of this kind as success.
@@ -22,5 +38,5 @@ pub fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Res
 
 /// Removes a file, if it exists.
 pub fn remove_if_exists(path: &Path) -> io::Result<()> {
-    ignore_error_kind(io::ErrorKind::NotFound, std::fs::remove_file(path))
+    ignore_error_kind(io::ErrorKind::NotFound, fs::remove_file(path))
 }

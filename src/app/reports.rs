@@ -8,6 +8,7 @@ use replab_recording::RecordingIndex;
 use replab_report::{Report, ReportFormat, html};
 
 use crate::app::page;
+use crate::cli::output_file::{self, FileKind};
 
 /// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
 pub fn write_lab_reports(
@@ -40,8 +41,8 @@ pub fn write_report_files(paths: &[PathBuf], render_report: impl Fn(ReportFormat
         let Some(format) = ReportFormat::from_path(path) else {
             continue;
         };
-        let written =
-            std::fs::write(path, render_report(format)).wrap_err_with(|| format!("can't write {}", path.display()));
+        let written = output_file::write(path, FileKind::Other, &render_report(format))
+            .wrap_err_with(|| format!("can't write {}", path.display()));
         if let Err(error) = written {
             first_error.get_or_insert(error);
         }

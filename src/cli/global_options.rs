@@ -8,7 +8,7 @@ use replab_scenario::{Consent, LoadError};
 use replab_ui::Shade;
 
 use super::UsageError;
-use super::values::{parse_byte_size, parse_setting_assignment};
+use super::values::{parse_byte_size, parse_setting_assignment, recording_path_parser};
 
 /// Options that every subcommand accepts. `help` lists which of them affect which subcommand.
 #[derive(Args, Clone, Debug, Default)]
@@ -39,7 +39,7 @@ pub struct GlobalOptions {
     #[arg(env = "REPLAB_DISK_FLOOR", hide_env_values = true)]
     pub disk_floor: u64,
     /// Record the lab into this file; otherwise the recording is saved in the state directory.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", value_parser = recording_path_parser())]
     pub record: Option<PathBuf>,
     /// Share the lab with browsers at this listen address, e.g. 192.168.1.5 or 192.168.1.5:8080.
     #[arg(long, global = true, value_name = "ADDRESS")]

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use replab_homework::{AttemptRule, is_placeholder_name};
 use replab_model::vocabulary::text::is_terminal_control_char;
 
-use super::values::parse_writable_path;
+use super::values::{parse_output_path, parse_writable_path};
 
 const MAX_NAME_CHARS: usize = 100;
 
@@ -54,7 +54,7 @@ pub struct GradeArgs {
     #[arg(long)]
     pub semicolons: bool,
     /// Write the points that were earned on time, as a CSV file for the Moodle or Canvas gradebook.
-    #[arg(long, value_name = "FILE", value_parser = parse_writable_path)]
+    #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
     pub gradebook: Option<PathBuf>,
     /// Leave out the seats of a hosted class that have these login names, separated by commas.
     #[arg(long, value_name = "LOGINS", value_delimiter = ',')]
@@ -79,7 +79,7 @@ fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
         Some("html") => GradesFormat::Html,
         _ => return Err("the format is chosen by the extension: .csv, .json or .html".to_owned()),
     };
-    Ok((format, parse_writable_path(text)?))
+    Ok((format, parse_output_path(text)?))
 }
 
 fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {

@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use replab_chaos::kinds::{ChaosFaultKind, KINDS};
 use replab_model::Stamp;
 use replab_model::cluster::patroni::PatroniPlan;
 use replab_model::vocabulary::durations::parse_micros;
 use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
+
+use super::output_file::{self, FileKind};
 
 pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write a setting as NAME=VALUE")?;
@@ -30,7 +32,18 @@ pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
 /// A report file, checked now because it is written later.
 pub(super) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
     replab_report::parse_path(text)?;
-    parse_writable_path(text)
+    parse_output_path(text)
+}
+
+/// A writable file for a report or for grades, which must not replace a recording or a lesson.
+pub(super) fn parse_output_path(text: &str) -> Result<PathBuf, String> {
+    let path = parse_writable_path(text)?;
+    output_file::check(&path, FileKind::Other).map_err(|why| why.to_string())?;
+    Ok(path)
+}
+
+pub(super) fn recording_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| output_file::check(&path, FileKind::Recording).map(|()| path))
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.

@@ -7,6 +7,7 @@ mod recordings;
 mod support;
 
 mod grading;
+mod output_files;
 mod page;
 mod portability;
 mod released;

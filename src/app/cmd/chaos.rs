@@ -28,6 +28,7 @@ use crate::app::session::{LabSession, TICK};
 use crate::app::setup::RuntimeNeeds;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::{LabSpec, Purpose, close_lab, open_lab_then_start_screen};
+use crate::cli::output_file::{self, FileKind};
 use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
 
 /// A command that takes longer counts as hung.
@@ -66,6 +67,8 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
         .write
         .clone()
         .unwrap_or_else(|| format!("chaos-{seed}.toml").into());
+    output_file::check(&file, FileKind::Lesson)?;
+
     let mode = RunMode {
         reports: args.reports.clone(),
         ..RunMode::from_args(common, true)
@@ -106,7 +109,7 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
 fn save_scenario(file: &Path, text: &str) -> Option<String> {
     let name = file.display().to_string();
-    if let Err(why) = std::fs::write(file, text) {
+    if let Err(why) = output_file::write(file, FileKind::Lesson, text) {
         let _ = print_message(&format!("can't write {name}: {why}"));
         return None;
     }

@@ -14,10 +14,13 @@ use crate::app::cmd::export::write_file;
 use crate::app::cmd::replay::{self, Recording};
 use crate::app::headless::RunMode;
 use crate::app::page::{self, html};
-use crate::app::{LabSpec, open_and_run_lab, print, recorder};
+use crate::app::{LabSpec, files, open_and_run_lab, print, recorder};
+use crate::cli::output_file::{self, FileKind};
 use crate::cli::{GlobalOptions, exit};
 
 mod index;
+
+const INDEX_FILE: &str = "index.html";
 
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
 pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
@@ -33,6 +36,7 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     let load = |name: &String| replab_scenario::load_with(name, replab_scenario::Edition::default(), common.consent());
     let lessons = names.iter().map(load).collect::<Result<Vec<_>, _>>()?;
     let course_files = course.read_for_listing()?;
+    check_outputs(dir, &lessons)?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
 
     let mut written = Vec::<Scenario>::new();
@@ -93,8 +97,22 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
         }
     }
 
-    write_file(common, &dir.join("index.html"), &index::render(&course, &listed))?;
+    write_file(
+        common,
+        &dir.join(INDEX_FILE),
+        FileKind::Other,
+        &index::render(&course, &listed),
+    )?;
     Ok(worst)
+}
+
+fn check_outputs(dir: &Path, lessons: &[Scenario]) -> Result<()> {
+    output_file::check(&dir.join(INDEX_FILE), FileKind::Other)?;
+    for lesson in lessons {
+        output_file::check(&dir.join(page_file_name(&lesson.script)), FileKind::Other)?;
+        output_file::check(&dir.join(recording_file_name(&lesson.script)), FileKind::Recording)?;
+    }
+    Ok(())
 }
 
 /// Plays a lesson, unless the file already holds a successful run of the current steps.
@@ -129,6 +147,10 @@ fn finished_without_failures(played: &Script) -> bool {
     played.is_over() && failed == 0
 }
 
+fn page_file_name(script: &Script) -> String {
+    format!("{}.html", script.file_stem())
+}
+
 fn recording_file_name(script: &Script) -> String {
     format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
@@ -137,8 +159,7 @@ fn recording_file_name(script: &Script) -> String {
 /// page.
 fn copy_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
-    let temporary = recording.with_extension("new");
-    let copied = fs::write(&temporary, &recorded.bytes).and_then(|()| fs::rename(&temporary, &recording));
+    let copied = files::write_atomically(&recording, &recorded.bytes);
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
 }
 
@@ -158,7 +179,7 @@ fn write_lesson_page(
         page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES, &host)?;
 
     body.open("nav", &[])
-        .open("a", &[("href", &"index.html")])
+        .open("a", &[("href", &INDEX_FILE)])
         .text("All lessons: ");
     body.text_element("span", &[("dir", &text_direction(&course.title))], &course.title)
         .close();
@@ -173,5 +194,5 @@ fn write_lesson_page(
         .close();
 
     let page = html::page_in_language(&course.language, &script.title, &script.summary, body);
-    write_file(common, &dir.join(format!("{}.html", script.file_stem())), &page)
+    write_file(common, &dir.join(page_file_name(script)), FileKind::Other, &page)
 }

@@ -18,6 +18,7 @@ use crate::app::cmd::replay::{self, Recording};
 use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
+use crate::cli::output_file::{self, FileKind};
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 
 const FRAME_MS: u64 = 100;
@@ -39,6 +40,8 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
         bail!(UsageError(why));
     }
 
+    check_named_outputs(args)?;
+
     let recorded = replay::find_recording(args.recording.as_deref())?;
     if let Some(why) = &recorded.index.damage {
         print_message(&format!("{}: {why}; exporting the part before it", recorded.name))?;
@@ -47,8 +50,9 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     // A frame must look the same on every machine.
     let shade = common.theme.shade_or(Shade::Dark);
     let size = args.size.unwrap_or(DEFAULT_SIZE);
-    let write =
-        |out: Option<&Path>, suffix: &str, text: &str| write_file(common, &output_path(&recorded, out, suffix)?, text);
+    let write = |out: Option<&Path>, suffix: &str, text: &str| {
+        write_file(common, &output_path(&recorded, out, suffix)?, FileKind::Other, text)
+    };
     if let Some(out) = &args.cast {
         let cast = render_asciicast(&recorded, size, shade, args.cast_version)?;
         write(out.as_deref(), ".cast", &cast)?;
@@ -60,7 +64,12 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
         && let Some(out) = &args.out
     {
         let frames = frames.collect::<Result<Vec<_>>>()?;
-        write_file(common, out, &replab_ui::animated_svg(&frames, &theme, SVG_FRAME_S))?;
+        write_file(
+            common,
+            out,
+            FileKind::Other,
+            &replab_ui::animated_svg(&frames, &theme, SVG_FRAME_S),
+        )?;
     } else {
         for (at, frame) in args.svg.iter().zip(frames) {
             let suffix = format!("-{}.svg", format_seconds(*at));
@@ -73,11 +82,13 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
         let shades = [shade, common.theme.shade_or(Shade::Light)];
         let path = output_path(&recorded, out.as_deref(), ".html")?;
         let html = render_recording_page(&recorded.index, &recorded.bytes, size, shades)?;
-        write_file(common, &path, &html)?;
+        write_file(common, &path, FileKind::Other, &html)?;
     }
 
     if let Some(out) = &args.scenario {
-        write(out.as_deref(), ".toml", &commands_as_scenario(&recorded)?)?;
+        let scenario = commands_as_scenario(&recorded)?;
+        let path = output_path(&recorded, out.as_deref(), ".toml")?;
+        write_file(common, &path, FileKind::Lesson, &scenario)?;
     }
 
     Ok(if recorded.index.damage.is_some() {
@@ -85,6 +96,22 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     } else {
         exit::OK
     })
+}
+
+fn check_named_outputs(args: &ExportArgs) -> Result<(), UsageError> {
+    for (path, kind) in [
+        (args.cast.clone().flatten(), FileKind::Other),
+        (args.out.clone(), FileKind::Other),
+        (args.page.clone().flatten(), FileKind::Other),
+        (args.scenario.clone().flatten(), FileKind::Lesson),
+    ] {
+        if let Some(path) = path
+            && path.as_os_str() != STANDARD_OUTPUT
+        {
+            output_file::check(&path, kind)?;
+        }
+    }
+    Ok(())
 }
 
 /// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is
@@ -114,12 +141,12 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
 }
 
 /// Writes a file, and prints its name. The path `-` means standard output.
-pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
+pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, kind: FileKind, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
 
-    std::fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))?;
+    output_file::write(path, kind, text).wrap_err_with(|| format!("can't write {}", path.display()))?;
     if !common.quiet {
         print(&format!("{}\n", path.display()))?;
     }

@@ -1,6 +1,5 @@
 //! `replab grade`: replays the hand-ins, and prints or writes the results. Needs no engine and no PostgreSQL.
 
-use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +12,7 @@ use replab_homework::render::{render_csv, render_gradebook, render_html, render_
 use replab_homework::{GradedFile, Grades, GradingRules, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
 
 use crate::app::print::{print, print_json};
+use crate::cli::output_file::{self, FileKind};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 
 mod files;
@@ -74,7 +74,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
             GradesFormat::Gradebook => render_gradebook(&grades, jiff::Timestamp::now()),
             GradesFormat::Html => render_html(&grades),
         };
-        fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))
+        output_file::write(path, FileKind::Other, &text).wrap_err_with(|| format!("can't write {}", path.display()))
     };
 
     // A failure doesn't prevent the other files from being written.

@@ -1,8 +1,6 @@
 //! `replab student-copy` and `replab play --hand-in`.
 
 use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
@@ -45,7 +43,7 @@ pub fn write_student_copy(
         )));
     }
 
-    write_atomically(out, &copy.text).wrap_err_with(|| format!("can't write {name}"))?;
+    files::write_atomically(out, copy.text.as_bytes()).wrap_err_with(|| format!("can't write {name}"))?;
     if !common.quiet {
         let consent = if replab_scenario::parse(&name, &copy.text).is_ok() {
             ""
@@ -78,19 +76,6 @@ fn is_student_copy(path: &Path) -> bool {
         Consent::Given,
     );
     lesson.is_ok_and(|lesson| lesson.script.is_student_copy)
-}
-
-fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
-    let dir = path
-        .parent()
-        .filter(|dir| !dir.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let mut file = tempfile::Builder::new()
-        .permissions(fs::Permissions::from_mode(0o666))
-        .tempfile_in(dir)?;
-    file.write_all(text.as_bytes())?;
-    file.persist(path).map_err(|error| error.error)?;
-    Ok(())
 }
 
 /// Plays a lesson. A hand-in is the lab's recording, so it is written however the lab ends.
