@@ -63,7 +63,7 @@ impl TeacherLesson {
         let likeness = |lesson: &Self| {
             let has_fingerprint = lesson.fingerprint == played.hand_in.fingerprint;
             [
-                lesson.describe_change(played).is_none(),
+                lesson.matches_exactly(played),
                 has_fingerprint,
                 lesson.scenario.script.title == played.script.title,
             ]
@@ -74,6 +74,11 @@ impl TeacherLesson {
             .filter(|(likeness, _)| likeness.contains(&true))
             .min_by_key(|(likeness, lesson)| Reverse((*likeness, has_points(lesson))))
             .map(|(_, best)| best)
+    }
+
+    /// Whether the hand-in was played with this lesson's cluster and steps.
+    pub fn matches_exactly(&self, played: &ReplayedHandIn) -> bool {
+        self.describe_change(played).is_none()
     }
 
     pub fn max_points(&self) -> u32 {

@@ -50,7 +50,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let has_hand_ins = !files.is_empty();
     let rules = GradingRules {
         attempt: args.attempt,
-        assignments: lessons.assignments.clone(),
+        assignments: lessons.counted_assignments(&played),
         enrolled: found.seats.into_iter().collect(),
     };
     let grades = Grades::new(&lessons.columns(played), files, skipped, &rules);

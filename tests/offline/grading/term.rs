@@ -97,6 +97,43 @@ fn neither_a_sleeping_laptop_nor_a_corrected_file_moves_the_due_date() {
 }
 
 #[test]
+fn a_file_with_the_same_title_replaces_the_courses_lesson_except_for_exact_matches() {
+    let resit = LESSON.replace("= frozen", "= down");
+    let reworded = copy_of(&LESSON.replace("So.", "Thus.")).text;
+    let exact = ("a", played("Ada", 1, 1));
+    let inexact = ("b", hand_in("Ben", 2, &Lab::play_homework(&reworded, 1, 0)));
+    let ada = json!(["Ada", 5, []]);
+    let ben = json!(["Ben", 2, ["changed_lesson"]]);
+    let options = format!("{COURSE} --lesson resit.toml");
+
+    for (files, results, columns) in [
+        (
+            vec![exact.clone()],
+            json!([ada]),
+            json!([["resit", null], ["hw", "Week 1"]]),
+        ),
+        (vec![inexact.clone()], json!([ben]), json!([["resit", "Week 1"]])),
+        (
+            vec![exact, inexact],
+            json!([ada, ben]),
+            json!([["resit", "Week 1"], ["hw", "Week 1"]]),
+        ),
+    ] {
+        let desk = desk_with_course(&files);
+        fs::write(desk.path().join("resit.toml"), &resit).unwrap();
+        assert_eq!(desk.results(&options), results);
+
+        let grades = desk.grades(&options);
+        let (_practice, homework) = grades["lessons"].as_array().unwrap().split_last().unwrap();
+        let found: Value = homework
+            .iter()
+            .map(|column| json!([column["lesson"], column["part"]]))
+            .collect();
+        assert_eq!(found, columns);
+    }
+}
+
+#[test]
 fn the_gradebook_has_no_zero_for_a_part_that_is_not_due_yet() {
     let desk = desk_with_course(&[("1", played("Ada", 1, 1))]);
     let path = desk.path().join("course.toml");

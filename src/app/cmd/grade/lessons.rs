@@ -10,6 +10,9 @@ use replab_scenario::released;
 
 pub(super) struct Lessons {
     given: Vec<TeacherLesson>,
+    /// Maps a course's lesson to the `--lesson` file that replaces it. Both are indexes into `given`. A replaced lesson
+    /// only grades the hand-ins that match it exactly.
+    replaced_by: BTreeMap<usize, usize>,
     built_in: Vec<BuiltIn>,
     /// By the name of the lesson.
     pub assignments: BTreeMap<String, Assignment>,
@@ -44,20 +47,25 @@ impl Lessons {
         }
 
         let mut loaded: Vec<(TeacherLesson, Option<Assignment>)> = Vec::new();
+        let mut replaced_by = BTreeMap::new();
         for (number, (source, assignment)) in sources.into_iter().enumerate() {
             let mut lesson = TeacherLesson::load(source)?;
             // A corrected file takes the place of the course's lesson, and must keep its due date.
-            let is_correction = |(other, terms): &&mut (TeacherLesson, Option<Assignment>)| {
+            let is_correction = |(other, terms): &(TeacherLesson, Option<Assignment>)| {
                 let is_outside_course = terms.as_ref().is_some_and(|terms| terms.part.is_none());
                 is_outside_course
                     && other.fingerprint != lesson.fingerprint
                     && other.scenario.script.title == lesson.scenario.script.title
             };
-            if number >= names.len()
-                && let Some((_, terms)) = loaded.iter_mut().find(is_correction)
-            {
-                *terms = assignment;
-                continue;
+            let is_from_course = number >= names.len();
+            let correction = if is_from_course {
+                loaded.iter().position(is_correction)
+            } else {
+                None
+            };
+            if let Some(correction) = correction {
+                let (_, terms) = &mut loaded[correction];
+                terms.clone_from(&assignment);
             }
 
             // `--lesson *.toml` may name a student's copy next to its original, whose points count.
@@ -74,6 +82,9 @@ impl Lessons {
 
             if loaded.iter().any(|(other, _)| other.name == lesson.name) {
                 lesson.name.clone_from(source);
+            }
+            if let Some(correction) = correction {
+                replaced_by.insert(loaded.len(), correction);
             }
             loaded.push((lesson, assignment));
         }
@@ -98,6 +109,7 @@ impl Lessons {
             .collect();
         Ok(Self {
             given,
+            replaced_by,
             built_in,
             assignments,
         })
@@ -105,7 +117,13 @@ impl Lessons {
 
     /// The lesson to grade a hand-in by: the teacher's file, or else the edition of a built-in lesson that was played.
     pub fn find(&self, played: &ReplayedHandIn) -> Option<&TeacherLesson> {
-        let given = TeacherLesson::find(self.given.iter(), played);
+        let candidates = self
+            .given
+            .iter()
+            .enumerate()
+            .filter(|(index, lesson)| !self.replaced_by.contains_key(index) || lesson.matches_exactly(played))
+            .map(|(_, lesson)| lesson);
+        let given = TeacherLesson::find(candidates, played);
         if given.is_some_and(|lesson| !lesson.is_built_in()) {
             return given;
         }
@@ -122,9 +140,41 @@ impl Lessons {
         !self.given.is_empty() && self.given.iter().all(|given| given.name != lesson.name)
     }
 
+    /// The assignments that make up the total. If the whole class played the course's own lesson, its replacement
+    /// doesn't raise the maximum.
+    pub fn counted_assignments(&self, played: &[&TeacherLesson]) -> BTreeMap<String, Assignment> {
+        let mut assignments = self.assignments.clone();
+        for (&original, &replacement) in &self.replaced_by {
+            let replacement = &self.given[replacement];
+            if was_played(&self.given[original], played) && !was_played(replacement, played) {
+                assignments.remove(&replacement.name);
+            }
+        }
+        assignments
+    }
+
+    /// The named lessons, without the replaced ones that need no column.
+    fn given_with_columns(&self, played: &[&TeacherLesson]) -> Vec<&TeacherLesson> {
+        let mut lessons = Vec::new();
+        for (index, lesson) in self.given.iter().enumerate() {
+            let has_column = match self.replaced_by.get(&index) {
+                // A built-in lesson shares the column of an edited copy that has kept its name.
+                Some(&replacement) if self.given[replacement].name == lesson.name => false,
+                Some(_) => was_played(lesson, played),
+                None => true,
+            };
+            if has_column {
+                lessons.push(lesson);
+            }
+        }
+        lessons
+    }
+
     /// The columns of the table: the named lessons, and then the others that were `played`. Of several editions that
     /// were played, the one with the most points sets the maximum.
     pub fn columns<'a>(&'a self, mut played: Vec<&'a TeacherLesson>) -> Vec<&'a TeacherLesson> {
+        let named = self.given_with_columns(&played);
+
         played.retain(|lesson| lesson.is_built_in());
         played.sort_by_cached_key(|lesson| (lesson.max_points(), lesson.fingerprint.clone()));
         let mut editions = BTreeMap::new();
@@ -133,7 +183,7 @@ impl Lessons {
         }
 
         let mut columns = Vec::new();
-        for given in &self.given {
+        for given in named {
             match editions.remove(&given.name) {
                 Some(edition) if given.is_built_in() => columns.push(edition),
                 _ => columns.push(given),
@@ -142,6 +192,10 @@ impl Lessons {
         columns.extend(editions.into_values());
         columns
     }
+}
+
+fn was_played(lesson: &TeacherLesson, played: &[&TeacherLesson]) -> bool {
+    played.iter().any(|other| other.name == lesson.name)
 }
 
 fn assignment_in(course: &Course, lesson: &CourseLesson) -> Option<Assignment> {
