@@ -21,7 +21,9 @@ use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 6] = ["516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5"];
+const RELEASES: [&str; 7] = [
+    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00",
+];
 
 /// Asserts that every released name of this kind still exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
@@ -443,6 +445,47 @@ fn a_released_drill_gets_the_same_grades_and_report() {
     let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
     assert_same_values(&format!("{folder}/drill.json"), &json!(report));
     replab_scenario::load(&format!("{folder}/02-reports-students.toml")).unwrap();
+}
+
+#[test]
+fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades() {
+    let folder = format!("{ROOT}/tests/released/901b8b00/homework");
+    let out = tempfile::tempdir().unwrap();
+    let graded = Program::new(env!("CARGO_BIN_EXE_replab"))
+        .args(["grade", "in", "--course", "course", "--json", "--report"])
+        .arg(out.path().join("grades.csv"))
+        .arg("--gradebook")
+        .arg(out.path().join("gradebook.csv"))
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert!(graded.status.success(), "{graded:?}");
+
+    let grades = serde_json::from_slice(&graded.stdout).unwrap();
+    assert_same_values(&format!("{folder}/grade.json"), &grades);
+    for file in ["grades.csv", "gradebook.csv"] {
+        let released = fs::read_to_string(format!("{folder}/{file}")).unwrap();
+        assert_eq!(fs::read_to_string(out.path().join(file)).unwrap(), released, "{file}");
+    }
+}
+
+#[test]
+fn a_released_drill_with_repair_tests_gets_the_same_report() {
+    let folder = format!("{ROOT}/tests/released/901b8b00/homework");
+    let hand_in = fs::read(format!("{folder}/in/drill.replab")).unwrap();
+    let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
+    assert_same_values(&format!("{folder}/drill.json"), &json!(report));
+}
+
+#[test]
+fn a_released_progress_file_with_a_bookmark_is_read() {
+    let listed = printed_for_homework("901b8b00", "list --course course");
+    for (lesson, right, questions) in [(0, 2, 3), (1, 1, 1)] {
+        let progress = &listed[lesson]["progress"];
+        assert!(progress["done"].is_string(), "{listed}");
+        assert_eq!(progress["right"], right);
+        assert_eq!(progress["questions"], questions);
+    }
 }
 
 #[test]
