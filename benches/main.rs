@@ -28,6 +28,8 @@ mod models;
 mod patroni;
 #[path = "../tests/support/pgserver.rs"]
 mod pgserver;
+#[path = "../tests/support/phrases.rs"]
+mod phrases;
 mod reactions;
 mod readers;
 mod relay;

@@ -23,6 +23,7 @@ mod options_and_limits;
 mod own_course;
 mod patroni;
 pub mod pty;
+mod phrases;
 mod reachability;
 mod readme;
 mod released;

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::env::TestEnv;
+use super::phrases;
 
 /// Terminated and awaited on drop.
 pub struct BackgroundLab {
@@ -28,7 +29,7 @@ impl BackgroundLab {
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap());
         let mut line = String::new();
-        while !line.contains("nodes are up") {
+        while !line.contains(phrases::NODES_UP) {
             line.clear();
             assert!(
                 lines.read_line(&mut line).unwrap() > 0,

@@ -20,6 +20,7 @@ pub mod models;
 pub mod patroni;
 pub mod pgserver;
 pub mod recordings;
+pub mod phrases;
 pub mod screen;
 pub mod skip;
 pub mod terminal;

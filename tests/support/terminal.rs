@@ -23,6 +23,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustix::termios::{LocalModes, tcgetattr, ttyname};
 
 use super::env::TestEnv;
+use super::phrases;
 use super::screen::text_number;
 
 /// How long something may take on a busy machine.
@@ -388,11 +389,11 @@ impl Terminal {
     #[track_caller]
     pub fn command(&mut self, text: &str) {
         self.keys(":");
-        self.until_text("type a command");
+        self.until_text(phrases::EMPTY_PROMPT);
         self.keys(text);
         self.until_text(&format!(": {text}"));
         self.keys("\r");
-        self.until_no("Tab completes");
+        self.until_no(phrases::PROMPT_KEYS);
     }
 
     /// Makes the terminal this large (columns, rows).

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::super::browser::Browser;
+use super::super::phrases;
 use super::wait_until;
 
 const WINDOW: (u32, u32) = (1280, 720);
@@ -177,7 +178,7 @@ impl Tab {
 
     /// Leaves the start screen for the seat's shell, and types a command there.
     pub fn run_in_shell(&self, command: &str) {
-        self.until_text("Open the sandbox");
+        self.until_text(phrases::OPEN_SANDBOX);
         self.keys("q");
         self.until_text("student@");
         self.keys(&format!("{command}\r"));
