@@ -3,11 +3,12 @@
 use crate::e2e::pty::leave;
 use crate::e2e::share::{EXERCISE, LESSON, Shared, lesson, output};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::Terminal;
 
 fn solve(env: &TestEnv, pair: &mut Terminal, task: &str, command: &str) {
     pair.until_text(task);
-    pair.until_text("Your turn");
+    pair.until_text(phrases::YOUR_TURN);
     output(env, &["do", command]);
     pair.until_text("Finished");
 }
@@ -38,7 +39,7 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     ];
     let mut projector = Terminal::start(&env, &words, (100, 30));
     let shared = Shared::on(&mut projector);
-    projector.until_text("Space  continues");
+    projector.until_text(phrases::SPACE_CONTINUES);
     projector.keys(" ");
     projector.until_text("Do commits wait?");
     shared.sent_until("Do commits wait?");
@@ -47,9 +48,9 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
         shared.answer("POST /WORD/say", "127.0.0.1", &vote);
     }
 
-    projector.until_text("3 votes so far");
+    projector.until_text(&fill(phrases::VOTES_SO_FAR, &["3 votes"]));
     projector.keys("N");
-    projector.until_text("This lesson isn't over");
+    projector.until_text(phrases::LESSON_NOT_OVER);
     projector.keys("y");
     projector.until_text("Task one");
     let notes = Terminal::start(&env, &["notes"], (100, 30));
@@ -80,7 +81,7 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     // An older version reads only its number.
     let old = shared.answer("POST /WORD/say", "127.0.0.1", r#"{"who":7,"says":{"pair":{}}}"#);
     assert!(old.ends_with("\r\n\r\n3"), "{old}");
-    second.until_text("Your turn");
+    second.until_text(phrases::YOUR_TURN);
     for mut terminal in [second, pair] {
         leave(&theirs, &mut terminal);
     }

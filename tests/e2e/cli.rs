@@ -17,6 +17,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 
 /// Longer than anything here takes on a busy machine.
 const LIMIT: Duration = Duration::from_mins(4);
@@ -346,7 +347,7 @@ fn the_machine_is_described_as_json() {
 #[lab_test]
 fn data_goes_to_standard_output() {
     for (words, part) in [
-        (&["list"][..], "First steps"),
+        (&["list"][..], phrases::FIRST_LESSON),
         (&["completions", "bash"], "_replab()"),
         (&["completions", "zsh"], "#compdef replab"),
         (&["completions", "fish"], "complete -c replab"),
@@ -440,7 +441,7 @@ fn lesson_ends_when_stdout_closes() {
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut out = String::new();
-    while !out.contains("nodes are up") {
+    while !out.contains(phrases::NODES_UP) {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
     }
 

@@ -2,6 +2,7 @@
 
 use super::pty::leave;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 /// The screen text with lines joined and borders removed.
@@ -25,7 +26,7 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
     };
 
     let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--standbys-each", "1"], (160, 45));
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     until_read(&terminal, "a → b streaming");
     until_read(&terminal, "b → a streaming");
     terminal.command("conflict update-update a b");

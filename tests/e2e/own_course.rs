@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::e2e::pty::leave;
 use crate::support::browser::Browser;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 /// The exit code, and all that was printed.
@@ -124,7 +125,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     let dir = course(&env, file, &[("a.toml", &a), ("b.toml", &b), ("c.toml", &c)]);
     let finish = |terminal: &mut Terminal, name: &str| {
         terminal.until_text(&format!("Text of {name}"));
-        terminal.until_text("Space  continues");
+        terminal.until_text(phrases::SPACE_CONTINUES);
         terminal.keys(" ");
         terminal.until_text("Finished");
     };
@@ -144,7 +145,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     terminal.keys("N");
     finish(&mut terminal, "Gamma");
     terminal.keys("q");
-    terminal.until_text("back to the start screen");
+    terminal.until_text(phrases::BACK_TO_START);
     terminal.keys("b");
     terminal.until_text("2 of 2 played");
     terminal.until_text(": Beta");

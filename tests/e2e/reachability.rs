@@ -15,6 +15,7 @@ use crate::support::background::BackgroundLab;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::{Backend, TestEnv, block_on, lock_leftovers, raw_engine};
 use crate::support::firewall::Firewall;
+use crate::support::phrases;
 
 /// The exit code, standard output and standard error.
 fn capture(output: &Output) -> (Option<i32>, String, String) {
@@ -203,7 +204,7 @@ fn engine_in_another_network_is_detected_at_once() {
     let (pid, (code, out, err)) = run(in_own_netns(&env, &words));
     assert_eq!(code, Some(4), "{out}{err}");
     assert!(
-        err.contains("their ports are not at 127.0.0.1 here") && err.contains("omit --relays host"),
+        err.contains(phrases::PORTS_ELSEWHERE) && err.contains("omit --relays host"),
         "{err}"
     );
     assert_left_nothing(&env, pid);
@@ -218,7 +219,7 @@ fn engine_in_another_network_is_detected_at_once() {
     ));
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(
-        err.contains("their ports are not at 127.0.0.1 here") && err.contains("using the programs in"),
+        err.contains(phrases::PORTS_ELSEWHERE) && err.contains(phrases::USING_PROGRAMS),
         "{err}"
     );
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
@@ -280,7 +281,7 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
         let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "host"]);
         assert_eq!(code, Some(0), "{out}{err}");
         assert!(
-            err.contains("a firewall is probably dropping") && err.contains("using the programs in"),
+            err.contains(phrases::FIREWALL_DROPS) && err.contains(phrases::USING_PROGRAMS),
             "{err}"
         );
         let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");

@@ -9,6 +9,7 @@ use super::pty;
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::patroni::INSTALLED;
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 fn read(page: &str) -> String {
@@ -61,7 +62,7 @@ fn readme_commands_run_verbatim() {
         let mut terminal = Terminal::start_program(&env, &[("PATH", &path)], words, (120, 40));
         match command(line).split(' ').nth(1) {
             Some("replay") => {
-                terminal.until_text("▶ replay");
+                terminal.until_text(phrases::REPLAY_PLAYING);
                 terminal.keys("q");
                 assert_eq!(terminal.exit(), 0);
             }
@@ -70,7 +71,7 @@ fn readme_commands_run_verbatim() {
                 pty::leave(&env, &mut terminal);
             }
             Some("up") => {
-                terminal.until_text("● live");
+                terminal.until_text(phrases::LIVE);
                 pty::leave(&env, &mut terminal);
             }
             Some("testdb") => {

@@ -11,6 +11,7 @@ use replab_model::vocabulary::ids::OpId;
 use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
 
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::{Terminal, lsns};
 
 const SIZE: (u16, u16) = (120, 40);
@@ -36,34 +37,34 @@ fn a_live_lab_is_rewound_and_resumed() {
 
     let mut terminal = Terminal::start(&env, &["up"], SIZE);
     // Counted from here: the clock began with the startup, in whose time there is nothing to see yet.
-    let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, "● live")));
-    terminal.until("seven seconds", |s| (clock(s, "● live")? >= up + 7).then_some(()));
+    let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, phrases::LIVE)));
+    terminal.until("seven seconds", |s| (clock(s, phrases::LIVE)? >= up + 7).then_some(()));
     let now = terminal.until("an LSN", highest_lsn);
     terminal.keys("t");
     terminal.until("the past", |s| (clock(s, "◀ the past")? <= up + 5).then_some(()));
     terminal.keys("?");
-    terminal.until_text("Time travel");
+    terminal.until_text(phrases::TIME_TRAVEL);
     terminal.until_text("five seconds back");
     terminal.keys("\x1b");
-    terminal.until_no("Time travel");
+    terminal.until_no(phrases::TIME_TRAVEL);
     terminal.until("an older LSN", |s| (highest_lsn(s)? < now).then_some(()));
     terminal.keys("f");
-    terminal.until_text("viewing the past");
+    terminal.until_text(phrases::VIEWING_PAST);
     terminal.keys("\x1b[D");
     let there = terminal.until("five seconds earlier", |s| {
         clock(s, "◀ the past").filter(|at| *at <= up + 2)
     });
     terminal.keys(" ");
     terminal.until("the clock to advance", |s| {
-        (clock(s, "▶ replay")? > there).then_some(())
+        (clock(s, phrases::REPLAY_PLAYING)? > there).then_some(())
     });
     terminal.keys("t");
     terminal.until("now", |s| {
-        (clock(s, "● live")? >= up + 7 && highest_lsn(s)? > now).then_some(())
+        (clock(s, phrases::LIVE)? >= up + 7 && highest_lsn(s)? > now).then_some(())
     });
     let labs = env.labs_of(terminal.pid());
     terminal.keys("q");
-    terminal.until_text("destroy the lab");
+    terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\r");
     assert_eq!(terminal.exit(), 0);
     env.assert_gone(&labs);
@@ -123,12 +124,12 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
 
     let nowhere = [("DOCKER_HOST", "unix:///nowhere"), ("PATH", "")];
     let mut terminal = Terminal::start_in(&env, &nowhere, &["replay", file], SIZE);
-    terminal.until_text("▶ replay");
-    terminal.until_text("First steps");
+    terminal.until_text(phrases::REPLAY_PLAYING);
+    terminal.until_text(phrases::FIRST_LESSON);
     terminal.keys("\x1b[F");
-    terminal.until_text("■ replay");
+    terminal.until_text(phrases::REPLAY_PAUSED);
     terminal.keys("k");
-    terminal.until_text("a recording can't be changed");
+    terminal.until_text(phrases::RECORDING_IS_READ_ONLY);
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
     terminal.assert_restored();
@@ -294,7 +295,7 @@ fn unreadable_recording_is_named_in_the_list() {
     let listed = String::from_utf8_lossy(&out.stdout);
     let printed = String::from_utf8_lossy(&out.stderr);
     assert!(
-        out.status.success() && listed.contains("First steps") && !listed.contains("0000000"),
+        out.status.success() && listed.contains(phrases::FIRST_LESSON) && !listed.contains("0000000"),
         "{listed}"
     );
     assert!(

@@ -8,6 +8,7 @@ use ratatui::buffer::Buffer;
 use replab_ui::{ColourMode, Shade, Theme};
 
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 const SIZE: (u16, u16) = (120, 36);
@@ -77,7 +78,7 @@ fn pictures_of_the_main_screens() {
     let start = |words: &[&str]| Terminal::start_in(&env, &COLOURS, words, SIZE);
 
     let mut menu = Terminal::start_anywhere(&env, &COLOURS, &[], (80, 24));
-    menu.until_text("First steps");
+    menu.until_text(phrases::FIRST_LESSON);
     save(&menu, "screen-start");
     menu.resize(160, 45);
     menu.until_text("Preview");
@@ -110,12 +111,12 @@ fn pictures_of_the_main_screens() {
     drop(lab);
 
     let mut lesson = start(&["play", "08"]);
-    lesson.until_text("Space  continues");
+    lesson.until_text(phrases::SPACE_CONTINUES);
     lesson.keys(" ");
-    lesson.until_text("Your turn");
+    lesson.until_text(phrases::YOUR_TURN);
     lesson.keys(" ");
     lesson.until_text("s1 is synchronous now");
-    lesson.until_text("Space  continues");
+    lesson.until_text(phrases::SPACE_CONTINUES);
     lesson.keys(" ");
     lesson.until_text("as long as s1 stays down");
     save(&lesson, "screen-question");

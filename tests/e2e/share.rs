@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use serde_json::Value;
 
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::{DEADLINE, Terminal};
 
 pub const LESSON: &str = r#"
@@ -63,14 +64,14 @@ impl Shared {
             let url = screen
                 .lines()
                 .find_map(|line| Some(line.split_once("http://")?.1.split_once(" · ")?.0))?;
-            let (at, word) = url.split_once('/').filter(|_| screen.contains("stops sharing"))?;
+            let (at, word) = url.split_once('/').filter(|_| screen.contains(phrases::STOP_SHARING))?;
             Some(Self {
                 at: at.parse().ok()?,
                 word: word.to_owned(),
             })
         });
         projector.keys("\r");
-        projector.until_no("stops sharing");
+        projector.until_no(phrases::STOP_SHARING);
         shared
     }
 
@@ -138,7 +139,7 @@ fn viewers_get_no_presenter_data() {
     };
 
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
-    projector.until_text("Space  continues");
+    projector.until_text(phrases::SPACE_CONTINUES);
     assert!(output(&env, &["share"]).contains("not shared"));
     assert!(output(&env, &["share", "127.0.0.1:0"]).contains("listening on 127.0.0.1:"));
     let shared = Shared::on(&mut projector);
@@ -196,7 +197,7 @@ fn viewers_get_no_presenter_data() {
 
     shared.answer("POST /WORD/say", "127.0.0.1", vote);
     shared.answer("POST /WORD/say", "127.0.0.1", vote);
-    projector.until_text("1 vote so far");
+    projector.until_text(&fill(phrases::VOTES_SO_FAR, &["1 vote"]));
     projector.keys("1");
     projector.until_text("1 vote: 0 for “Yes”, 1 for “No” ✔");
     let sent = shared.sent_until("REASON-AFTERWARDS");
@@ -216,7 +217,7 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     };
 
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
-    projector.until_text("Space  continues");
+    projector.until_text(phrases::SPACE_CONTINUES);
     projector.keys("U");
     projector.until_text(": share ");
     projector.keys("\x15");
@@ -240,7 +241,7 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     pair.until_text("Set a rule");
     pair.keys("u");
     notes.until_text("1 pair is stuck at text 1 of rule: pair 1");
-    pair.until_text("Your turn");
+    pair.until_text(phrases::YOUR_TURN);
     for command in ["sql p SELECT 'private'", "thaw s1", "sync any 1 (s1)"] {
         output(&theirs, &["do", command]);
     }
@@ -248,7 +249,7 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     notes.until_text("✔ goal reached by: sql p; sync any 1 (s1)");
     notes.until_no("stuck");
     projector.keys("U");
-    projector.until_text("stops sharing");
+    projector.until_text(phrases::STOP_SHARING);
     projector.keys("\t");
     projector.until_text("✔ goal reached");
 }

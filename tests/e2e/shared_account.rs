@@ -8,6 +8,7 @@ use replab_report::learner::LearnerReport;
 use crate::e2e::pty::leave;
 use crate::e2e::share::{lesson, output};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 /// Wide enough for a message with two paths.
@@ -80,7 +81,7 @@ fn notes_stay_with_their_class_and_a_lab_shows_its_id() {
     pair.until_text("Question of pair");
 
     class.keys("N");
-    class.until_text("This lesson isn't over");
+    class.until_text(phrases::LESSON_NOT_OVER);
     class.keys("y");
     class.until_text("Question of second");
     notes.until_text("Question of second");

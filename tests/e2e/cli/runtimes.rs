@@ -12,6 +12,7 @@ use super::{capture, in_order, no_engine, plain, replab, short_lesson, until};
 use crate::support::empty_engine::EmptyEngine;
 use crate::support::env::{Backend, TestEnv, block_on};
 use crate::support::images::no_builds;
+use crate::support::phrases;
 
 /// The runtime that a lesson selected, and the output during selection.
 fn selected_runtime(test_env: &TestEnv, options: &[&str], env: &[(&str, &str)]) -> (String, String) {
@@ -140,7 +141,7 @@ fn runtimes_are_tried_in_order() {
 
     if let Some(env) = TestEnv::on(Backend::Process) {
         let (runtime, err) = selected_runtime(&env, &[], &[("DOCKER_HOST", "unix:///nonexistent")]);
-        in_order(&err, &["Docker isn't reachable", "using the programs in"]);
+        in_order(&err, &["Docker isn't reachable", phrases::USING_PROGRAMS]);
         assert_eq!(runtime, "process");
     }
 
@@ -271,7 +272,7 @@ fn a_topology_comes_from_a_file() {
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut out = String::new();
-    while !out.contains("nodes are up") {
+    while !out.contains(phrases::NODES_UP) {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
     }
 
@@ -318,7 +319,7 @@ fn interrupted_headless_lab_leaves_nothing() {
             let mut out = String::new();
 
             if lives {
-                while !out.contains("nodes are up") {
+                while !out.contains(phrases::NODES_UP) {
                     assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
                 }
             } else {
@@ -331,7 +332,7 @@ fn interrupted_headless_lab_leaves_nothing() {
             assert_eq!(child.wait().unwrap().code(), Some(130), "{words:?}: {out}");
             println!(
                 "{words:?}: interrupted when {}",
-                if out.contains("nodes are up") {
+                if out.contains(phrases::NODES_UP) {
                     "up"
                 } else {
                     "coming up"

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::{CLIENT, bare_env, bare_env_with, bare_environment, fetched, on_the_bare_machine, output_text};
 use crate::support::bare::bare;
 use crate::support::env::TestEnv;
+use crate::support::phrases;
 use crate::support::skip::{require, skip};
 use crate::support::terminal::Terminal;
 
@@ -176,7 +177,7 @@ fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
     terminal.until_text("PG 16+");
     terminal.until_text("recording.");
     terminal.keys("\r");
-    terminal.until_text("▶ replay");
+    terminal.until_text(phrases::REPLAY_PLAYING);
     assert_eq!(take_calls(&env), "");
 }
 

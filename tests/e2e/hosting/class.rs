@@ -11,6 +11,7 @@ use crate::e2e::pty::learner::{self, Act};
 use crate::support::hosting::class::{Class, password_of};
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::{docker, output_of, wait_until};
+use crate::support::phrases::{self, fill};
 use crate::support::screen::text_number;
 
 const COURSE: &str = r#"
@@ -40,7 +41,7 @@ pub(super) fn write_course(folder: &Path) {
 
 /// Opens the lesson with this number from the start screen.
 pub(super) fn open_lesson(tab: &Tab, number: &str) {
-    tab.until_text("Open the sandbox");
+    tab.until_text(phrases::OPEN_SANDBOX);
     tab.keys(number);
     tab.keys("\r");
     tab.until("the first text", text_number);
@@ -168,7 +169,7 @@ fn two_students_play_and_the_teacher_grades_both() {
     }
     finish_quiz(&ben, "1");
 
-    ada.until_text("✔ Finished");
+    ada.until_text(phrases::FINISHED);
     ada.keys("y");
     ada.until_text("asked the terminal to copy");
     ada.browser().screenshot("seat-lesson");
@@ -218,13 +219,13 @@ fn work_survives_a_new_login_the_hub_and_the_culler() {
     class.up();
     assert!(!class.has_seat("ada"));
     ada.log_in(&class.url(), "ada", &password_of("ada"));
-    ada.until_text("1 of 2 played");
+    ada.until_text(&fill(phrases::LESSONS_PLAYED, &["1", "2"]));
 
     // The tab stays open, with a lab whose clock keeps running.
     open_lesson(&ada, "2");
     wait_until("the idle seat is stopped", || !class.has_seat("ada"));
     ada.reconnect();
-    ada.until_text("1 of 2 played");
+    ada.until_text(&fill(phrases::LESSONS_PLAYED, &["1", "2"]));
 
     assert_eq!(in_seat(&class, "ada", "ls .local/state/replab/labs"), "");
     assert_eq!(grade(&class), json!([["ada", 1], ["ben", 0]]));

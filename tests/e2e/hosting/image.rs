@@ -8,6 +8,7 @@ use super::env_and_image;
 use crate::e2e::pty::learner;
 use crate::support::env::Backend;
 use crate::support::hosting::{Resources, build_image, docker, output_of};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 const SIZE: (u16, u16) = (80, 24);
@@ -27,7 +28,7 @@ fn volume_keeps_progress_and_hand_ins_but_no_dead_lab() {
     let terminal = start(&["-it", &home, &image, "sh", "-c", play]);
     let mut terminal = learner::play_on(terminal, "02", 18, &[]);
     terminal.keys("q");
-    terminal.until_text("destroy the lab");
+    terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\r");
     assert_eq!(terminal.exit(), 0);
 
@@ -35,7 +36,7 @@ fn volume_keeps_progress_and_hand_ins_but_no_dead_lab() {
     let mut terminal = start(&["-it", "--name", &name, &home, &image]);
     terminal.until_text("1 of ");
     terminal.keys("\r");
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
 
     // Each container removes dead labs when it starts.
     let labs = run(&LIST_LABS);
@@ -107,7 +108,7 @@ fn hand_in_reaches_a_folder_of_the_students_own_machine() {
         ("Which server accepts writes?", "2"),
         ("A standby only reads", " "),
         ("Finished", "q"),
-        ("destroy the lab", "\r"),
+        (phrases::DESTROY_LAB, "\r"),
     ] {
         terminal.until_text(text);
         terminal.keys(key);

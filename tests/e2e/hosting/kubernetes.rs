@@ -10,6 +10,7 @@ use super::class::{finish_quiz, open_lesson, points, write_course};
 use super::env_and_image;
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::{output_of, repository_file, wait_until};
+use crate::support::phrases::{self, fill};
 use crate::support::skip::{require, require_privileged, skip_even_on_ci};
 
 const HUB: &str = "http://10.77.0.1:8000";
@@ -113,7 +114,7 @@ fn seats_run_on_two_nodes_and_a_deleted_pod_keeps_its_progress() {
         ada.text().contains("Start My Server")
     });
     ada.open(HUB);
-    ada.until_text("1 of 2 played");
+    ada.until_text(&fill(phrases::LESSONS_PLAYED, &["1", "2"]));
     assert_ne!(cluster.node_of("ada"), first_node);
     assert_eq!(cluster.kubectl("exec jupyter-ada -- ls .local/state/replab/labs"), "");
 

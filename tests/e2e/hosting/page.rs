@@ -9,6 +9,7 @@ use super::env_and_image;
 use crate::support::hosting::class::Class;
 use crate::support::hosting::tab::{CTRL_V, Tab};
 use crate::support::hosting::{repository_file, wait_until};
+use crate::support::phrases;
 
 const TITLE: &str = "Datenbanken </script><b>& Übung";
 const LESSON: &str = r#"
@@ -35,14 +36,14 @@ fn a_seat_behaves_like_a_web_page() {
     class.up();
 
     let tab = class.log_in("ada");
-    tab.until_text("Open the sandbox");
+    tab.until_text(phrases::OPEN_SANDBOX);
     assert_eq!(tab.browser().eval("bar.firstChild.textContent"), TITLE);
     let permissions = json!({"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]});
     tab.browser().call("Browser.grantPermissions", permissions);
 
     // Once replab has answered a click, it has also redrawn for the window's size, which moves the text.
     tab.drag_over("sandbox", 0);
-    tab.until_text("▸ Open the sandbox");
+    tab.until_text(&format!("▸ {}", phrases::OPEN_SANDBOX));
     tab.drag_over("sandbox", 7);
     tab.browser().screenshot("page-selection");
     assert_eq!(tab.browser().eval("term.getSelection()"), "sandbox");

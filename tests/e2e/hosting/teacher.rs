@@ -9,6 +9,7 @@ use super::env_and_image;
 use crate::support::hosting::class::{Class, password_of};
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::wait_until;
+use crate::support::phrases;
 
 /// The status of a request to the hub's API, from one of the hub's pages.
 fn api_status(tab: &Tab, method: &str, path: &str) -> Value {
@@ -83,7 +84,7 @@ fn a_new_password_ends_only_that_students_sessions() {
     class.up();
     let [ada, ben] = ["ada", "ben"].map(|name| class.log_in(name));
     open_lesson(&ada, "2");
-    ben.until_text("Open the sandbox");
+    ben.until_text(phrases::OPEN_SANDBOX);
 
     let list = fs::read_to_string(class.file("students.csv")).unwrap();
     let list = list.replace(&password_of("ben"), "another-1") + "jürgen;pw-jm-1234\n";
@@ -92,6 +93,6 @@ fn a_new_password_ends_only_that_students_sessions() {
     ben.log_in(&class.url(), "ben", &password_of("ben"));
     ben.until_text("Invalid username or password");
     ben.submit_login("ben", "another-1");
-    ben.until_text("Open the sandbox");
+    ben.until_text(phrases::OPEN_SANDBOX);
     finish_quiz(&ada, "2");
 }

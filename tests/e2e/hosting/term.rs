@@ -11,6 +11,7 @@ use super::env_and_image;
 use crate::support::hosting::class::Class;
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::{docker, output_of, repository_file, wait_until};
+use crate::support::phrases;
 use crate::support::skip::require_privileged;
 
 /// As a German Excel saves it, in Windows-1252. Line 7 has an invalid login name.
@@ -76,11 +77,11 @@ fn answer_first_question(tab: &Tab, choice: &str) {
     tab.keys(choice);
     tab.until_text("It repeats mistakes");
     tab.keys(" ");
-    tab.until_text("H for a hint");
+    tab.until_text(phrases::HINT_OFFER);
 }
 
 fn solve_task(tab: &Tab) {
-    tab.until_text("H for a hint");
+    tab.until_text(phrases::HINT_OFFER);
     tab.keys(":");
     tab.keys("stop s1\r");
     tab.until_text("Do commits wait now?");
@@ -104,7 +105,7 @@ fn until_total(tab: &Tab, total: &str) {
 
 /// Looks for a text beside this lesson in the start screen's list, and goes back.
 fn until_listed(tab: &Tab, number: &str, text: &str) {
-    tab.until_text("Open the sandbox");
+    tab.until_text(phrases::OPEN_SANDBOX);
     tab.keys(number);
     tab.until_text(text);
     tab.keys("\x7f");
@@ -113,7 +114,7 @@ fn until_listed(tab: &Tab, number: &str, text: &str) {
 fn resume(tab: &Tab, number: &str) {
     tab.keys(number);
     tab.keys("\r");
-    tab.until_text("Resume the lesson?");
+    tab.until_text(phrases::RESUME_LESSON);
     tab.browser().screenshot("term-resume");
     tab.keys("y");
 }

@@ -4,6 +4,7 @@ use rustix::process::Signal;
 
 use super::{ExitMethod, SMALL, acked, end, is_starting, leave, sandbox};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 fn report(env: &TestEnv) -> serde_json::Value {
@@ -116,7 +117,7 @@ fn check_panic(backend: Backend) {
     // A backtrace would push the message off the screen.
     let variables = [("REPLAB_PANIC_AT", "key"), ("RUST_BACKTRACE", "0")];
     let mut terminal = Terminal::start_in(&env, &variables, &["up", "--standbys", "1"], SMALL);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     let labs = env.labs_of(terminal.pid());
     terminal.keys("?");
     assert_eq!(terminal.exit_after_panic(), 101, "{}", terminal.text());

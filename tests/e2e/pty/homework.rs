@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::shell_pane::LEAVE;
 use super::{ExitMethod, SMALL, end, leave};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::{Terminal, number_after};
 
 /// Runs a teacher's command, and returns what it prints.
@@ -45,38 +46,48 @@ fn start(env: &TestEnv, lesson: &str, name: &str) -> Terminal {
 /// From the first text to the answer of the question.
 fn answer(terminal: &mut Terminal, key: &str) {
     terminal.until("the first text", |s| {
-        (s.contains("We will name s1") && s.contains("Space  continues")).then_some(())
+        (s.contains(phrases::TEMPLATE_INTRODUCTION) && s.contains(phrases::SPACE_CONTINUES)).then_some(())
     });
     terminal.keys(" ");
-    terminal.until_text("1 to 3");
+    terminal.until_text(&fill(phrases::ANSWER_KEYS, &["3"]));
     terminal.keys(key);
     terminal.until("the answer", |s| {
-        (s.contains("p has written each commit") && s.contains("Space  continues")).then_some(())
+        (s.contains(phrases::TEMPLATE_EXPLANATION) && s.contains(phrases::SPACE_CONTINUES)).then_some(())
     });
 }
 
 /// From the answer to the task, and through so many hints.
 fn open_task(terminal: &mut Terminal, hints: usize) {
     terminal.keys(" ");
-    terminal.until_text("H for a hint");
-    for hint in &["Which server are the commits waiting for?", "starts a server"][..hints] {
+    terminal.until_text(phrases::HINT_OFFER);
+    for hint in &[phrases::TEMPLATE_FIRST_HINT, phrases::TEMPLATE_SECOND_HINT][..hints] {
         terminal.keys("H");
         terminal.until_text(hint);
     }
 }
 
+/// The closing line of a lesson with one task and one question.
+fn score(tasks_solved: u32, hints: u32, right_answers: u32) -> String {
+    let mut parts = vec![fill(phrases::TASKS_SOLVED, &[&tasks_solved.to_string(), "1", "you"])];
+    if hints > 0 {
+        parts.push(format!("{hints} hints"));
+    }
+    parts.push(fill(phrases::QUESTIONS_RIGHT, &[&right_answers.to_string(), "1"]));
+    parts.join(", ")
+}
+
 fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
-    terminal.until_text("What to remember");
-    while !terminal.text().contains("Finished:") {
-        let before = terminal.until("a text", |s| s.contains("Space  continues").then(|| s.to_owned()));
+    terminal.until_text(phrases::TEMPLATE_SUMMARY);
+    while !terminal.text().contains(phrases::FINISHED) {
+        let before = terminal.until("a text", |s| s.contains(phrases::SPACE_CONTINUES).then(|| s.to_owned()));
         let page = |s: &str| number_after(s, "─ text");
         terminal.keys(" ");
         terminal.until("the next text", |s| {
-            (s.contains("Finished:") || page(s) > page(&before)).then_some(())
+            (s.contains(phrases::FINISHED) || page(s) > page(&before)).then_some(())
         });
     }
 
-    terminal.until_text(&format!("✔ Finished: {closing_line}"));
+    terminal.until_text(&format!("{} {closing_line}", phrases::FINISHED));
     leave(env, &mut terminal);
     terminal.until_text("replab: wrote ");
 }
@@ -98,27 +109,23 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     answer(&mut ada, "2");
     open_task(&mut ada, 0);
     ada.command("start s1");
-    finish(&env, ada, "1 of 1 tasks solved by you, 1 of 1 questions right");
+    finish(&env, ada, &score(1, 0, 1));
 
     let mut ben = start(&env, "copy.toml", "Ben");
     answer(&mut ben, "1");
     open_task(&mut ben, 2);
     ben.keys("H");
-    ben.until_text("Give up this task?");
+    ben.until_text(phrases::GIVE_UP);
     ben.keys("\r");
-    ben.until_no("Give up this task?");
+    ben.until_no(phrases::GIVE_UP);
     ben.command("start s1");
-    finish(&env, ben, "1 of 1 tasks solved by you, 2 hints, 0 of 1 questions right");
+    finish(&env, ben, &score(1, 2, 0));
 
     let mut cleo = start(&env, "hw.toml", "Cleo");
     answer(&mut cleo, "2");
     open_task(&mut cleo, 2);
     cleo.keys("H");
-    finish(
-        &env,
-        cleo,
-        "0 of 1 tasks solved by you, 2 hints, 1 of 1 questions right",
-    );
+    finish(&env, cleo, &score(0, 2, 1));
 
     let mut dan = start(&env, "copy.toml", "Dan");
     answer(&mut dan, "1");
@@ -126,14 +133,14 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     answer(&mut dan, "2");
     open_task(&mut dan, 0);
     dan.command("start s1");
-    finish(&env, dan, "1 of 1 tasks solved by you, 0 of 1 questions right");
+    finish(&env, dan, &score(1, 0, 0));
 
     // Her goal no longer asks for a rule.
     let mut eve = start(&env, "changed.toml", "Eve");
     answer(&mut eve, "3");
     open_task(&mut eve, 0);
     eve.command("sync off");
-    finish(&env, eve, "1 of 1 tasks solved by you, 0 of 1 questions right");
+    finish(&env, eve, &score(1, 0, 0));
 
     let table = teacher(&env, "grade in --lesson hw.toml --report grades.json");
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/teaching/homework.md")).unwrap();
@@ -220,15 +227,15 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     fay.command("sql p SHOW data_directory");
     fay.until_text("p answers");
     fay.keys("H");
-    fay.until_text("Give up this task?");
+    fay.until_text(phrases::GIVE_UP);
     fay.keys("y");
-    fay.until_text("▸y  yes, do it");
+    fay.until_text(&format!("▸{}", phrases::CONFIRM));
     fay.keys("\r");
-    fay.until_text("What to remember");
+    fay.until_text(phrases::TEMPLATE_SUMMARY);
     fay.keys(" ");
-    fay.until_text("Finished: 0 of 1 tasks solved by you, 1 of 1 questions right");
+    fay.until_text(&fill(phrases::FINISHED_WITH, &[&score(0, 0, 1)]));
     fay.keys("q");
-    fay.until_text("destroy the lab");
+    fay.until_text(phrases::DESTROY_LAB);
     fay.keys("\r");
     assert_eq!(fay.exit(), 1, "a goal was not reached");
 
@@ -292,9 +299,9 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         let out = env.path().join(format!("{name}.replab")).display().to_string();
         let words = ["play", "72", "--seed", "5", "--hand-in", &out, "--name", name];
         let mut terminal = Terminal::start(&env, &words, SMALL);
-        terminal.until_text("H for a hint");
+        terminal.until_text(phrases::HINT_OFFER);
         terminal.keys("$");
-        terminal.until_text("▸Shell on p ");
+        terminal.until_text(&format!("{}p ", phrases::FOCUSED_SHELL));
         terminal.keys("psql -h $S1_HOST -p $S1_PORT -c 'ALTER SYSTEM RESET recovery_min_apply_delay' \\\r");
         terminal.keys("-c 'SELECT pg_reload_conf()'; read answer\r");
         terminal.until_text("your command on p");
@@ -302,7 +309,7 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         terminal.until_text("✔ nothing was lost");
         terminal.until_text("What was the cause?");
         terminal.keys(LEAVE);
-        terminal.until_no("F12 leaves");
+        terminal.until_no(phrases::LEAVE_SHELL);
         let screen = terminal.text();
         let line = screen.lines().find(|line| line.contains(cause)).unwrap();
         let choice = line.split_whitespace().next().unwrap();
@@ -352,15 +359,15 @@ fn a_students_copy_resumes_into_another_hand_in_of_the_same_attempt() {
     fs::rename(env.path().join("in/Ada.replab"), env.path().join("in/Ada-1.replab")).unwrap();
 
     let mut ada = start(&env, "copy.toml", "Ada");
-    ada.until_text("Resume the lesson?");
+    ada.until_text(phrases::RESUME_LESSON);
     ada.keys("\x03");
     ada.until_text("Quit?");
     ada.keys("s");
     ada.until_no("Quit?");
     ada.keys("y");
-    ada.until_text("H for a hint");
+    ada.until_text(phrases::HINT_OFFER);
     ada.command("start s1");
-    finish(&env, ada, "1 of 1 tasks solved by you, 1 of 1 questions right");
+    finish(&env, ada, &score(1, 0, 1));
 
     let grades: Value =
         serde_json::from_str(&teacher(&env, "grade in --lesson hw.toml --attempt first --json")).unwrap();
@@ -387,7 +394,7 @@ fn a_drill_keeps_the_seed_of_its_unfinished_attempt_unless_the_course_has_one() 
         let out = format!("{folder}/{number}.replab");
         let words = [&["play", "72", "--hand-in", &out, "--name", "Ada"], options].concat();
         let mut terminal = Terminal::start(&env, &words, SMALL);
-        terminal.until_text("H for a hint");
+        terminal.until_text(phrases::HINT_OFFER);
         leave(&env, &mut terminal);
 
         let grades: Value = serde_json::from_str(&teacher(&env, &format!("grade {number}.replab --json"))).unwrap();

@@ -6,6 +6,7 @@ use rustix::process::Signal;
 
 use super::{LARGE, SMALL, acked, leave};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::{DEADLINE, Terminal, number_after};
 
 /// The state of a process by Linux' letter: `T` when it is stopped.
@@ -35,7 +36,7 @@ fn suspend_and_resume() {
 
     let settings = ["--set", "wal_sender_timeout=2s", "--set", "wal_receiver_timeout=2s"];
     let mut terminal = Terminal::start_as_job(&env, &[&["up"][..], &settings[..]].concat(), LARGE);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.command("auto-failover on timeout 1s");
     terminal.until_text("auto-failover");
 
@@ -50,10 +51,7 @@ fn suspend_and_resume() {
 
         until_state(terminal.pid(), |state| state == 'T');
         if how != "STOP" {
-            terminal.until_text(&format!(
-                "replab is stopped: resume it with `fg` or `kill -CONT {}`",
-                terminal.pid()
-            ));
+            terminal.until_text(&fill(phrases::SUSPENDED_WITH_PID, &[&terminal.pid().to_string()]));
             terminal.assert_restored();
         }
 
@@ -62,7 +60,7 @@ fn suspend_and_resume() {
         until_state(terminal.pid(), |state| state != 'T');
         terminal.until_raw_mode();
         let gaps = |s: &str| {
-            s.split("replab was stalled")
+            s.split(phrases::STALLED)
                 .skip(1)
                 .filter_map(|s| number_after(s, " for"))
                 .max()
@@ -97,14 +95,14 @@ fn start_screen_suspends_and_resumes() {
     };
 
     let mut terminal = Terminal::start_as_job(&env, &[], SMALL);
-    terminal.until_text("Open the sandbox");
+    terminal.until_text(phrases::OPEN_SANDBOX);
     terminal.keys("\x1a");
     until_state(terminal.pid(), |state| state == 'T');
-    terminal.until_text("replab is stopped");
+    terminal.until_text(phrases::SUSPENDED);
     terminal.assert_restored();
     terminal.resume();
     terminal.until_raw_mode();
-    terminal.until_text("Open the sandbox");
+    terminal.until_text(phrases::OPEN_SANDBOX);
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
     terminal.assert_restored();
@@ -118,23 +116,23 @@ fn suspend_is_ignored_without_job_control() {
     };
 
     let mut terminal = Terminal::start(&env, &[], SMALL);
-    terminal.until_text("Open the sandbox");
+    terminal.until_text(phrases::OPEN_SANDBOX);
     terminal.keys("\x1a");
-    terminal.until_text("replab can't be suspended here");
+    terminal.until_text(phrases::CANNOT_SUSPEND);
     terminal.keys("\x1b[B\r");
     terminal.until_text("Choose a cluster");
     terminal.keys("\r");
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.until_no("can't be suspended");
 
     // Nor does a signal stop it: later input is handled after the signal.
     terminal.signal(Signal::TSTP);
     terminal.keys("\x1a");
-    terminal.until_text("replab can't be suspended here");
+    terminal.until_text(phrases::CANNOT_SUSPEND);
     terminal.until("acknowledged writes", {
         let before = terminal.until("the count", acked);
         move |s| (acked(s)? > before + 10).then_some(())
     });
-    assert!(state_of(terminal.pid()) != 'T' && !terminal.text().contains("replab is stopped"));
+    assert!(state_of(terminal.pid()) != 'T' && !terminal.text().contains(phrases::SUSPENDED));
     leave(&env, &mut terminal);
 }

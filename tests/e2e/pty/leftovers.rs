@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use super::{LARGE, SMALL, is_starting, leave};
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::{DEADLINE, Terminal};
 
 fn cleaned(env: &TestEnv) -> String {
@@ -18,7 +19,7 @@ fn cleaned(env: &TestEnv) -> String {
 /// The start screen lists leftovers last, and Enter removes them.
 fn cleaned_from_the_menu(env: &TestEnv) -> String {
     let mut terminal = Terminal::start(env, &[], SMALL);
-    terminal.until_text("Open the sandbox");
+    terminal.until_text(phrases::OPEN_SANDBOX);
     terminal.keys("\x1b[F");
     terminal.until_text("Remove leftovers of earlier labs");
     terminal.keys("\r");
@@ -52,7 +53,7 @@ fn killed_and_cleaned(backend: Backend) {
     let mut running = BackgroundLab::start(&env, &["--standbys", "1"]);
     for (words, moment, size) in [
         (&["up", "--standbys", "8"][..], "bring-up", SMALL),
-        (&["up"], "● live", SMALL),
+        (&["up"], phrases::LIVE, SMALL),
         (&["up"], "add s3", LARGE),
     ] {
         let mut terminal = Terminal::start(&env, words, size);
@@ -63,7 +64,7 @@ fn killed_and_cleaned(backend: Backend) {
             if moment == "bring-up" {
                 is_starting(s)
             } else {
-                s.contains("● live")
+                s.contains(phrases::LIVE)
             }
         };
         terminal.until(moment, |s| (reached(s) && !env.labs_of(pid).is_empty()).then_some(()));
@@ -76,15 +77,15 @@ fn killed_and_cleaned(backend: Backend) {
 
         terminal.signal(Signal::KILL);
         assert_eq!(terminal.exit(), 255);
-        if moment == "● live" {
+        if moment == phrases::LIVE {
             let mut next = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
-            next.until_text("● live");
+            next.until_text(phrases::LIVE);
             next.until_text("servers of an earlier lab are still running; `replab clean` removes them");
             leave(&env, &mut next);
         }
 
         let decoy = env.decoy(labs.first().unwrap());
-        let printed = if moment == "● live" {
+        let printed = if moment == phrases::LIVE {
             cleaned_from_the_menu(&env)
         } else {
             cleaned(&env)

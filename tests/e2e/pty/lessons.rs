@@ -4,6 +4,7 @@ use replab_model::lessons::script::StepKind;
 
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::{Terminal, number_after};
 
 /// What a lesson waits for.
@@ -18,21 +19,22 @@ enum Stop {
 
 /// Whether a question is asked: "1 to 3 answers". A server's answer stands in the journal.
 fn asks(screen: &str) -> bool {
+    let keys = format!(" {}", fill(phrases::ANSWER_KEYS, &[""]));
     screen
         .lines()
-        .any(|line| line.contains(" 1 to ") && line.contains(" answers"))
+        .any(|line| line.contains(&keys) && line.contains(phrases::ANSWERS))
 }
 
 fn stop(screen: &str) -> Option<Stop> {
     let summary = flatten(screen);
     let asked = summary
-        .split_once("Your turn ")
-        .and_then(|(_, text)| text.split_once(". Space: the lab does it"));
+        .split_once(&format!("{} ", phrases::YOUR_TURN))
+        .and_then(|(_, text)| text.split_once(&format!(". {}", phrases::LAB_DOES_IT)));
     match asked {
         Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
-        None if screen.contains("✔ Finished:") => Some(Stop::Over),
+        None if screen.contains(phrases::FINISHED) => Some(Stop::Over),
         None if asks(screen) => Some(Stop::Asks),
-        None => screen.contains("Space  continues").then_some(Stop::Reads),
+        None => screen.contains(phrases::SPACE_CONTINUES).then_some(Stop::Reads),
     }
 }
 
@@ -53,31 +55,33 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     let is_selected = |s: &str| {
         marked(s, &['▸', '┏'])
             .iter()
-            .any(|name| how.starts_with(&format!("select {name} ")))
+            .any(|name| how.starts_with(&fill(phrases::SELECT_NODE, &[name])))
     };
-    let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
-    let typed = how.split_once("type :").map(|(_, command)| command);
+    let key = how
+        .split_once(phrases::PRESS_KEY)
+        .and_then(|(_, rest)| rest.chars().next());
+    let typed = how.split_once(phrases::TYPE_COMMAND).map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
 
     match (key, typed) {
         // Once the node is chosen, the text no longer asks for it.
-        _ if how.contains("with the arrow keys") => terminal.keys("\x1b[B"),
+        _ if how.contains(phrases::WITH_ARROW_KEYS) => terminal.keys("\x1b[B"),
         (Some(key), None) => {
             terminal.keys(&key.to_string());
-            terminal.until_text("Enter runs");
+            terminal.until_text(phrases::SQL_KEYS);
             terminal.keys("\x1b[A");
             terminal.keys("\r");
-            terminal.until_text("answered:");
+            terminal.until_text(phrases::SQL_ANSWERED);
             terminal.keys("\x1b");
         }
-        (Some(key), Some(_)) if !how.contains("choose it there") => terminal.keys(&key.to_string()),
+        (Some(key), Some(_)) if !how.contains(phrases::CHOOSE_IN_WINDOW) => terminal.keys(&key.to_string()),
         (_, Some(command)) => terminal.command(command),
         (None, None) => panic!("the screen doesn't say how: {how}"),
     }
 
-    let chooses = how.contains("with the arrow keys");
+    let chooses = how.contains(phrases::WITH_ARROW_KEYS);
     let confirms = terminal.until("the screen to have heard", |s| {
-        let confirms = s.contains("y  yes, do it");
+        let confirms = s.contains(phrases::CONFIRM);
         let heard = stop(s) != before.0 || (chooses && marks(s) != before.1 && !is_selected(s));
         (heard || confirms).then_some(confirms)
     });
@@ -85,7 +89,7 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     if confirms {
         terminal.keys("y");
         terminal.until("the action to start", |s| {
-            (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(())
+            (stop(s) != before.0 && !s.contains(phrases::CONFIRM)).then_some(())
         });
     }
 }
@@ -100,7 +104,10 @@ fn play(terminal: &mut Terminal, actions: bool) {
         });
         match what.clone() {
             None | Some(Stop::Over) => return,
-            Some(Stop::Asks) => terminal.keys(if terminal.text().contains("1 to 2") { "2" } else { "3" }),
+            Some(Stop::Asks) => {
+                let has_two_choices = terminal.text().contains(&fill(phrases::ANSWER_KEYS, &["2"]));
+                terminal.keys(if has_two_choices { "2" } else { "3" });
+            }
             Some(Stop::YourTurn(how)) if actions => follow_instruction(terminal, &how),
             Some(Stop::Reads | Stop::YourTurn(_)) => terminal.keys(" "),
         }
@@ -109,7 +116,7 @@ fn play(terminal: &mut Terminal, actions: bool) {
         // one follows. If the machine stalled between two keys, they arrived together and were ignored: the next one
         // works.
         if !(actions && matches!(what, Some(Stop::YourTurn(_)))) {
-            let is_new = |s: &str| position(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
+            let is_new = |s: &str| position(s) != (text, more, what.clone()) || s.contains(phrases::PASTE_IGNORED);
             terminal.until("something new", |s| is_new(s).then_some(()));
         }
     }
@@ -120,16 +127,15 @@ fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool)
     let mut terminal = Terminal::start(&env, &["play", lesson], size);
     terminal.until_raw_mode();
     play(&mut terminal, actions);
-    terminal.until("all checks to pass", |s| {
-        // The line has ✖ and the count of checks if one has failed.
-        (s.contains("✔ Finished: ") && !s.contains("✖ Finished: ")).then_some(())
-    });
-    terminal.until_text("X leaves");
+    // The line begins with ✖ instead if a check has failed.
+    terminal.until_text(phrases::FINISHED);
+    terminal.until_text(phrases::LEAVE_LESSON);
     leave(&env, &mut terminal);
     let list = env.replab(&["list"]).output().unwrap();
     let list = String::from_utf8_lossy(&list.stdout);
     let line = list.lines().find(|line| line.starts_with(lesson)).unwrap_or_default();
-    assert!(line.contains("✔ done 20"), "{list}");
+    let done_this_century = format!("✔ {}", fill(phrases::DONE_ON, &["20"]));
+    assert!(line.contains(&done_this_century), "{list}");
     assert_eq!(list.matches('✔').count(), 1, "{list}");
 }
 
@@ -200,8 +206,8 @@ fn lesson_text_is_fully_visible_at_80x24() {
         }
     }
 
-    terminal.until_text("✔ Finished:");
-    terminal.until_text("1 of 1 questions right");
+    terminal.until_text(phrases::FINISHED);
+    terminal.until_text(&fill(phrases::QUESTIONS_RIGHT, &["1", "1"]));
     leave(&env, &mut terminal);
 }
 
@@ -255,48 +261,48 @@ fn question_step_back_and_chapter_jump() {
     let file = dir.path().join("quiz.toml");
     std::fs::write(&file, QUIZ).unwrap();
     let mut terminal = Terminal::start(&env, &["play", file.to_str().unwrap()], LARGE);
-    terminal.until_text("Space  continues");
+    terminal.until_text(phrases::SPACE_CONTINUES);
     terminal.until_text("Hello one");
     terminal.keys("C");
-    terminal.until_text("Steps of \"Quiz\"");
+    terminal.until_text(&format!("{} \"Quiz\"", phrases::CONTENTS_TITLE));
+    let answer_row = format!("answer  {}", fill(phrases::TO_TEXT, &["2"]));
     terminal.until("what comes, and no answer", |s| {
-        (s.contains("ask     Which of them?") && s.contains("answer  to text 2") && !s.contains("Because so"))
-            .then_some(())
+        (s.contains("ask     Which of them?") && s.contains(&answer_row) && !s.contains("Because so")).then_some(())
     });
     terminal.keys("\x1b");
-    terminal.until_no("Steps of");
+    terminal.until_no(phrases::CONTENTS_TITLE);
     terminal.keys("A");
-    terminal.until_text("auto ×1 ");
+    terminal.until_text(&fill(phrases::AUTOPLAY_SPEED, &["1 "]));
     terminal.keys(">");
-    terminal.until_text("auto ×1.5");
+    terminal.until_text(&fill(phrases::AUTOPLAY_SPEED, &["1.5"]));
 
     // No key: the text advances automatically, and the question waits.
-    terminal.until_text("answers, H gives a hint");
+    terminal.until_text(phrases::ANSWERS_OR_HINT);
     terminal.keys("A");
-    terminal.until_no("auto ×1.5");
+    terminal.until_no(&fill(phrases::AUTOPLAY_SPEED, &["1.5"]));
     terminal.keys(" ");
-    terminal.until_text("a question is open");
+    terminal.until_text(phrases::QUESTION_OPEN);
     terminal.keys("H");
     terminal.until_text("not the first");
     terminal.keys("\x7f");
-    terminal.until_text("continues towards the current text");
+    terminal.until_text(phrases::REREADING);
     terminal.until_text("Hello one");
     terminal.keys(" ");
     terminal.until_text("Which of them?");
     terminal.keys("2");
-    terminal.until_text("✔ Right:");
+    terminal.until_text(phrases::RIGHT_ANSWER);
     terminal.until_text("Because so.");
     terminal.keys(" ");
     terminal.until_text("Hello two");
     let stands_at = |terminal: &mut Terminal, text: &str| {
         terminal.until("the chapter's text, on a new cluster", |s| {
-            (s.contains(text) && s.contains("Space  continues")).then_some(())
+            (s.contains(text) && s.contains(phrases::SPACE_CONTINUES)).then_some(())
         });
     };
 
     // From the beginning of a chapter to the one before, and on again; pressed once more, before the cluster is there.
     terminal.keys("[");
-    terminal.until_text("back in its initial state");
+    terminal.until_text(phrases::LAB_RESET);
     stands_at(&mut terminal, "Hello one");
     terminal.keys("]]");
     stands_at(&mut terminal, "Hello two");
@@ -305,7 +311,7 @@ fn question_step_back_and_chapter_jump() {
 
     // Leave the lesson and return to it.
     terminal.keys("X");
-    terminal.until_text("X returns to the lesson");
+    terminal.until_text(phrases::RETURN_TO_LESSON);
     terminal.until_no("Hello one");
     terminal.keys("X");
     stands_at(&mut terminal, "Hello one");
@@ -316,7 +322,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.keys(" ");
     terminal.until_text("Hello two");
     terminal.keys(" ");
-    terminal.until_text("1 of 1 questions right");
+    terminal.until_text(&fill(phrases::QUESTIONS_RIGHT, &["1", "1"]));
     leave(&env, &mut terminal);
 }
 
@@ -331,7 +337,7 @@ fn the_last_hint_of_the_released_file_44_works_without_consent() {
         "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml"
     );
     let mut terminal = Terminal::start(&env, &["play", file], SMALL);
-    terminal.until_text("H for a hint");
+    terminal.until_text(phrases::HINT_OFFER);
     terminal.command("sql p SELECT pg_drop_replication_slot('reports')");
     terminal.command("sql p SELECT disk_alarm()");
     terminal.until_text("The alarm is quiet");
@@ -344,19 +350,21 @@ fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
         return;
     };
 
-    let second_chapter = " The synchronous standby stops ─";
+    let script = replab_scenario::load("08").unwrap().script;
+    let (_, name) = script.chapters().nth(1).unwrap();
+    let second_chapter = format!(" {name} ─");
     let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
-    terminal.until_text("Space  continues");
+    terminal.until_text(phrases::SPACE_CONTINUES);
     terminal.keys("]");
     terminal.until("the chapter's text", |s| {
-        (s.contains(second_chapter) && stop(s).is_some()).then_some(())
+        (s.contains(&second_chapter) && stop(s).is_some()).then_some(())
     });
     leave(&env, &mut terminal);
 
     let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
-    terminal.until_text("Resume the lesson?");
+    terminal.until_text(phrases::RESUME_LESSON);
     terminal.keys("y");
-    terminal.until_text(second_chapter);
+    terminal.until_text(&second_chapter);
     play(&mut terminal, false);
     leave(&env, &mut terminal);
 
@@ -364,5 +372,5 @@ fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     assert_eq!(String::from_utf8_lossy(&list.stdout).matches('✔').count(), 1);
     let terminal = Terminal::start(&env, &["play", "08"], LARGE);
     let first_screen = terminal.until("the first text", |s| stop(s).map(|_| s.to_owned()));
-    assert!(!first_screen.contains("Resume the lesson?"), "{first_screen}");
+    assert!(!first_screen.contains(phrases::RESUME_LESSON), "{first_screen}");
 }

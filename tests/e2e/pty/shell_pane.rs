@@ -3,6 +3,7 @@
 use super::{SMALL, acked, leave, sandbox};
 use crate::e2e::share::Shared;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 pub const LEAVE: &str = "\x1d";
@@ -11,7 +12,7 @@ pub const LEAVE: &str = "\x1d";
 #[track_caller]
 pub fn enter(terminal: &mut Terminal, node: &str) {
     terminal.keys("$");
-    terminal.until_text(&format!("▸Shell on {node} "));
+    terminal.until_text(&format!("{}{node} ", phrases::FOCUSED_SHELL));
     let n = fastrand::u32(1_000..9_000);
     terminal.keys(&format!("echo ready$(({n}+1))\r"));
     terminal.until_text(&format!("ready{}", n + 1));
@@ -35,7 +36,7 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     let mut terminal = sandbox(&env, SMALL);
     let labs = env.labs_of(terminal.pid());
     enter(&mut terminal, "p");
-    terminal.until_text("Ctrl-] or F12 leaves");
+    terminal.until_text(phrases::LEAVE_SHELL);
     terminal.keys("kept=alive; psql -Atc \"SELECT 'standby:' || pg_is_in_recovery()\"\r");
     terminal.until_text("standby:false");
     let picture = |screen: &str| screen.lines().skip(3).take(8).collect::<String>();
@@ -65,7 +66,7 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     let small = size_in_pane(&mut terminal, "small");
     assert!(small.1 == 80 && small.0 >= 10, "{small:?}");
     terminal.resize(120, 40);
-    terminal.until_text("▸Shell on p ");
+    terminal.until_text(&format!("{}p ", phrases::FOCUSED_SHELL));
     // Keys can overtake the new size on their way to the shell.
     terminal.keys("until stty size | grep -q ' 120$'; do :; done; echo resized$((1+1))\r");
     terminal.until_text("resized2");
@@ -85,15 +86,15 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     // The arrow keeps k and Enter from being read as one paste.
     terminal.keys("k\x1b[D");
     terminal.keys("\r");
-    terminal.until_no("Shell on");
+    terminal.until_no(phrases::SHELL_TITLE);
     terminal.keys("\x1b[A");
     enter(&mut terminal, "p");
     terminal.keys("echo \"kept:$kept:\"; sleep 1000\r");
     terminal.until_text("kept:alive:");
     terminal.keys("\x1b[24~");
-    terminal.until_text("Esc hides");
+    terminal.until_text(phrases::HIDE_SHELL);
     terminal.keys("\x1b");
-    terminal.until_no("Shell on");
+    terminal.until_no(phrases::SHELL_TITLE);
     terminal.until("writes, and no fault", |screen| {
         acked(screen).filter(|_| screen.contains("no faults"))
     });
@@ -133,15 +134,15 @@ fn viewers_and_recordings_never_get_the_pane() {
     let file = env.path().join("lab.replab").display().to_string();
     let mut terminal = Terminal::start(&env, &["up", "--share", "127.0.0.1:0", "--record", &file], SMALL);
     let shared = Shared::on(&mut terminal);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     enter(&mut terminal, "p");
     terminal.keys("echo PRIVATE-$((6*7))\r");
     terminal.until_text("PRIVATE-42");
     assert!(env.replab(&["do", "freeze s2"]).status().unwrap().success());
     let sent = shared.sent_until("frozen");
-    assert!(!sent.contains("PRIVATE") && !sent.contains("Shell on"));
+    assert!(!sent.contains("PRIVATE") && !sent.contains(phrases::SHELL_TITLE));
     terminal.keys(LEAVE);
-    terminal.until_text("Esc hides");
+    terminal.until_text(phrases::HIDE_SHELL);
     terminal.keys("t");
     terminal.until_text("◀ the past");
     terminal.keys("\x1b[F");
@@ -149,7 +150,7 @@ fn viewers_and_recordings_never_get_the_pane() {
         (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(())
     });
     terminal.keys("$");
-    terminal.until_text("viewing the past");
+    terminal.until_text(phrases::VIEWING_PAST);
     terminal.keys("t");
     terminal.until_text("PRIVATE-42");
     leave(&env, &mut terminal);
@@ -162,7 +163,7 @@ fn viewers_and_recordings_never_get_the_pane() {
     let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);
     replay.until_text("Cluster");
     replay.keys("$");
-    replay.until_text("a recording can't be changed");
+    replay.until_text(phrases::RECORDING_IS_READ_ONLY);
 }
 
 #[lab_test]
@@ -171,10 +172,10 @@ fn read_only_refuses_the_pane() {
         return;
     };
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "0", "--read-only"], SMALL);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.keys("$");
     terminal.until_text("--read-only refuses");
-    assert!(!terminal.text().contains("Shell on"));
+    assert!(!terminal.text().contains(phrases::SHELL_TITLE));
 }
 
 #[lab_test]
@@ -184,7 +185,7 @@ fn pane_says_why_the_shell_did_not_start() {
     };
 
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     let sockets = std::process::Command::new("find")
         .arg(env.path())
         .args(["-type", "s", "-name", "*.sock", "-delete"])
@@ -207,11 +208,11 @@ fn panic_of_the_emulator_ends_only_the_shell() {
         &["up", "--standbys", "0"],
         SMALL,
     );
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.keys("$");
     terminal.until_text("the terminal emulator failed");
     terminal.keys("\r");
-    terminal.until_no("Shell on");
+    terminal.until_no(phrases::SHELL_TITLE);
     leave(&env, &mut terminal);
 }
 
@@ -227,7 +228,7 @@ fn pager_says_how_to_quit_and_leaves_its_text() {
     }
 
     let mut terminal = Terminal::start_in(&env, &[("PAGER", "less")], &["up", "--standbys", "0"], (160, 45));
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     enter(&mut terminal, "p");
     terminal.keys("psql -c \"SELECT 'row' || n FROM generate_series(101, 300) n\"\r");
     terminal.until_text("Space shows more, q quits");

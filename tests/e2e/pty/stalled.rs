@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use super::jobs::until_state;
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::{DEADLINE, Terminal};
 
 /// What a command for the running lab prints. The lab must answer, whatever the terminal does.
@@ -46,10 +47,10 @@ fn lab_continues_while_screen_is_blocked() {
     };
 
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1"], LARGE);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     fail_over_unread(&env, &terminal);
     terminal.until_text("◆ s1");
-    assert!(!terminal.text().contains("replab was stalled"), "{}", terminal.text());
+    assert!(!terminal.text().contains(phrases::STALLED), "{}", terminal.text());
     terminal.stop_reading();
     let labs = env.labs_of(terminal.pid());
     terminal.signal(Signal::TERM);
@@ -65,14 +66,11 @@ fn lab_continues_while_line_output_is_blocked() {
     };
 
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1", "--headless"], LARGE);
-    terminal.until_text("2 nodes are up");
+    terminal.until_text(&format!("2 {}", phrases::NODES_UP));
     fail_over_unread(&env, &terminal);
     terminal.until_text("s1 is the primary");
     let text = terminal.text();
-    assert!(
-        text.contains("kill p") && !text.contains("replab was stalled"),
-        "{text}"
-    );
+    assert!(text.contains("kill p") && !text.contains(phrases::STALLED), "{text}");
     terminal.stop_reading();
     terminal.signal(Signal::TERM);
     assert_eq!(terminal.exit(), 143);
@@ -86,16 +84,16 @@ fn blocked_screen_can_be_suspended() {
     };
 
     let mut terminal = Terminal::start_as_job(&env, &["up"], SMALL);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.stop_reading();
     terminal.signal(Signal::TSTP);
     until_state(terminal.pid(), |state| state == 'T');
     terminal.resume_reading();
-    terminal.until_text("replab is stopped");
+    terminal.until_text(phrases::SUSPENDED);
     terminal.assert_restored();
     assert!(!terminal.text().contains("live"), "{}", terminal.text());
     terminal.resume();
     terminal.until_raw_mode();
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     leave(&env, &mut terminal);
 }

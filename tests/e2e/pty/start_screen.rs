@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use super::{SMALL, leave};
 use crate::support::empty_engine::EmptyEngine;
 use crate::support::env::{Backend, TestEnv, block_on};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 const DOWN: &str = "\x1b[B";
@@ -41,7 +42,7 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
     let mut terminal = start_with(&env, &engine, &[]);
     for choice in [
         "Start the course",
-        "Open the sandbox",
+        phrases::OPEN_SANDBOX,
         "Try a drill",
         "Browse all lessons",
         "0 of 13",
@@ -50,7 +51,7 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
     }
 
     terminal.keys(&format!("{DOWN}{DOWN}{DOWN}\r"));
-    terminal.until_text("▶ replay");
+    terminal.until_text(phrases::REPLAY_PLAYING);
     terminal.keys(END);
     terminal.until_text("No acknowledged write was lost");
     assert!(env.lab_dirs_are_empty());
@@ -72,11 +73,11 @@ fn choice_of_docker_is_remembered_and_a_failed_pull_falls_back_to_processes() {
     let mut terminal = start_with(&env, &engine, &[]);
     terminal.until_text(CHOSEN);
     open_sandbox(&mut terminal);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.until_text("pull postgres:18: nothing");
 
     terminal.keys("q");
-    terminal.until_text("back to the start screen");
+    terminal.until_text(phrases::BACK_TO_START);
     terminal.keys("b");
     terminal.until_text(CHOSEN);
     terminal.keys("d");
@@ -98,7 +99,7 @@ fn pull_has_one_progress_bar_and_commands_ignore_the_choice() {
     assert_eq!(terminal.exit(), 130);
 
     let mut terminal = start_with(&env, &engine, &["up"]);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     leave(&env, &mut terminal);
 }
 
@@ -112,7 +113,7 @@ fn chosen_docker_nodes_start_after_the_pull() {
 
     let mut terminal = choose_docker(&env, &engine);
     open_sandbox(&mut terminal);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.until_text("· docker");
     leave(&env, &mut terminal);
 }
