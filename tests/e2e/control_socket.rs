@@ -11,10 +11,14 @@ use std::process::{Output, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use replab_model::cluster::command::Command;
+use replab_ui::class::notes::Notes;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases::{self, fill};
+use crate::support::screen::reads;
 use crate::support::terminal::{DEADLINE, Terminal};
 
 /// If another client already performed the lesson's next action, the lesson stops and says so.
@@ -37,7 +41,7 @@ fn lesson_stops_when_its_action_was_done_externally() {
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut text = String::new();
 
-    while !text.contains("nodes are up") {
+    while !text.contains(phrases::NODES_UP) {
         assert!(
             lines.read_line(&mut text).unwrap() > 0,
             "the lab did not come up: {text}"
@@ -49,10 +53,10 @@ fn lesson_stops_when_its_action_was_done_externally() {
     lines.read_to_string(&mut text).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(1), "{text}");
     assert!(
-        text.contains("the lesson stops here, at step 2 of 3") && !text.contains("Taught."),
+        text.contains(&fill(phrases::LESSON_STOPS_AT, &["2", "3"])) && !text.contains("Taught."),
         "{text}"
     );
-    assert!(text.contains("s1 is frozen; `thaw s1` first"), "{text}");
+    assert!(text.contains(phrases::S1_NEEDS_THAW), "{text}");
 }
 
 #[lab_test]
@@ -144,14 +148,15 @@ fn socket_accepts_commands_and_survives_garbage() {
     );
     let again = run_do(&env, &["freeze s1"]);
     assert!(
-        again.code == 1 && again.err.contains("s1 is frozen; `thaw s1` first"),
+        again.code == 1 && again.err.contains(phrases::S1_NEEDS_THAW),
         "{} {}",
         again.code,
         again.err
     );
+    let parse_error = "frezze s1".parse::<Command>().unwrap_err();
     let wrong = run_do(&env, &["frezze s1"]);
     assert!(
-        wrong.code == 2 && wrong.err.contains("did you mean `freeze`"),
+        wrong.code == 2 && wrong.err.contains(&parse_error.to_string()),
         "{}",
         wrong.err
     );
@@ -175,7 +180,7 @@ fn socket_accepts_commands_and_survives_garbage() {
         b"{\"replab_socket\":2,\"replab\":\"9.0.0\",\"ask\":\"notes\"}\n",
     );
     assert!(
-        newer.contains("\"replab_socket\":1") && newer.contains("use the replab that opened the lab"),
+        newer.contains("\"replab_socket\":1") && newer.contains(phrases::OTHER_PROTOCOL),
         "{newer}"
     );
     let long = vec![b'x'; 300_000];
@@ -209,13 +214,13 @@ fn socket_accepts_commands_and_survives_garbage() {
     let mut second = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);
     let several = run_do(&env, &["kill p"]);
     assert!(
-        several.code == 2 && several.err.contains("choose one: --lab"),
+        several.code == 2 && several.err.contains(phrases::CHOOSE_LAB),
         "{}",
         several.err
     );
     let refused = run_do(&env, &["--lab", &second.lab, "kill p"]);
     assert!(
-        refused.code == 1 && refused.err.contains("this lab is read-only"),
+        refused.code == 1 && refused.err.contains(phrases::READ_ONLY),
         "{}",
         refused.err
     );
@@ -223,13 +228,9 @@ fn socket_accepts_commands_and_survives_garbage() {
     assert_eq!(second.terminate(Signal::KILL), None);
     assert!(second_socket.exists());
     let _turn = crate::support::env::lock_leftovers();
+    let socket_name = format!("socket {}", fill(phrases::OF_LAB, &[&second.lab]));
     let cleaned = capture(env.replab(&["clean"]).output().unwrap());
-    assert!(
-        cleaned.out.contains(&format!("removed socket of lab {}", second.lab)),
-        "{} {}",
-        cleaned.out,
-        cleaned.err
-    );
+    assert!(cleaned.out.contains(&socket_name), "{} {}", cleaned.out, cleaned.err);
 
     assert!(
         !second_socket.exists() && socket.exists(),
@@ -258,6 +259,18 @@ note = "Wait for the class to vote."
 say = "Hello two"
 "#;
 
+/// The notes that the presenter must get at this step of [`TALK`].
+fn notes_at(step: usize) -> Notes {
+    let script = replab_scenario::parse("talk", TALK).unwrap().script;
+    Notes::for_running_lesson(&reads(&script, step).shared).unwrap()
+}
+
+#[lab_test]
+fn notes_describe_each_step() {
+    let notes = [0, 1, 2].map(|step| notes_at(step).to_plain_text(0));
+    insta::assert_snapshot!("notes_of_a_talk", notes.concat());
+}
+
 /// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.
 #[lab_test]
 fn the_presenter_follows_the_lesson_in_a_second_terminal() {
@@ -269,7 +282,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let file = dir.path().join("talk.toml");
     fs::write(&file, TALK).unwrap();
     let mut lesson = Terminal::start(&env, &["play", file.to_str().unwrap()], (160, 45));
-    lesson.until_text("Space  continues");
+    lesson.until_text(phrases::SPACE_CONTINUES);
     let mut plain = env
         .replab(&["notes"])
         .stdin(Stdio::null())
@@ -292,18 +305,23 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
         }
         panic!("no {part} in\n{all}");
     };
+    let until_notes = |step: usize| {
+        let text = notes_at(step).to_plain_text(0);
+        let (_clock, rest) = text.split_once("  ").unwrap();
+        for line in rest.lines() {
+            until(line);
+        }
+    };
     until("A talk");
-    until("text 1 of");
-    until("now   say Hello one (waiting for Space)");
-    until("next  ask Which of them? (answer 2: that one)");
+    until_notes(0);
     let mut screen = Terminal::start(&env, &["notes"], (80, 24));
-    screen.until_text("say Hello one");
-    screen.until_text("note at text 2  Wait for the class to vote.");
+    screen.until_text(&notes_at(0).current_step);
+    screen.until_text(&fill(phrases::NEXT_NOTE, &["2", "Wait for the class to vote."]));
 
     // The lesson continues from here, too.
     screen.keys(" ");
-    until("note  Wait for the class to vote.");
-    screen.until_text("waiting for an answer");
+    until_notes(1);
+    screen.until_text(&notes_at(1).state);
     screen.until("the note at the left edge", |s| {
         s.lines()
             .any(|l| l.trim() == "Wait for the class to vote.")
@@ -311,7 +329,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     });
     let reply = run_do(&env, &["answer 2"]);
     assert_eq!(reply.code, 0, "{}", reply.err);
-    screen.until_text("answer to text 2");
+    screen.until_text(&notes_at(2).current_step);
     let reply = run_do(&env, &["write 3"]);
     assert_eq!(reply.code, 0, "{}", reply.err);
 
@@ -320,16 +338,16 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     lesson.until("what was done from outside, by its name", |s| {
         s.contains(" do     ").then_some(())
     });
-    until("no lesson is playing");
-    screen.until_text("no lesson is running");
+    until(phrases::NO_LESSON_IN_PLAIN_NOTES);
+    screen.until_text(phrases::NO_LESSON_IN_NOTES);
     let labs = env.labs_of(lesson.pid());
     lesson.keys("q");
-    lesson.until_text("destroy the lab");
+    lesson.until_text(phrases::DESTROY_LAB);
     lesson.keys("\r");
     assert_eq!(lesson.exit(), 0);
-    until("has ended");
+    until(&fill(phrases::LAB_ENDED, &[labs.first().unwrap()]));
     assert!(plain.wait().unwrap().success());
-    screen.until_text("Waiting for a lesson");
+    screen.until_text(phrases::WAITING_FOR_LESSON);
     screen.keys("q");
     assert_eq!(screen.exit(), 0);
     screen.assert_restored();
@@ -351,13 +369,13 @@ fn one_notes_terminal_follows_a_whole_class() {
         file.to_str().unwrap().to_owned()
     });
     let mut notes = Terminal::start(&env, &["notes"], (100, 30));
-    notes.until_text("Waiting for a lesson");
+    notes.until_text(phrases::WAITING_FOR_LESSON);
     let mut class = Terminal::start(&env, &["class", &first, &second, "--for", "40m"], (100, 30));
     notes.until_text("The first talk");
-    notes.until_text("lesson 1 of 2 · minute 0, planned 0 to 20");
-    class.until_text("Space  continues");
+    notes.until_text(&fill(phrases::CLASS_SCHEDULE, &["1", "2", "0", "0", "20"]));
+    class.until_text(phrases::SPACE_CONTINUES);
     notes.keys("i");
-    notes.until_text("The projector shows the SQL window");
+    notes.until_text(&fill(phrases::PROJECTOR_SHOWS, &[phrases::SQL_OVERLAY]));
     notes.keys("SELECT 40 + 2 AS total");
     class.until_text("AS total");
     notes.keys("\r");
@@ -365,25 +383,25 @@ fn one_notes_terminal_follows_a_whole_class() {
         (s.contains("┃ total") && s.contains("┃ 42")).then_some(())
     });
     notes.keys("\x1b");
-    notes.until_text("waiting for Space");
-    notes.until_text("Space next");
+    notes.until_text(&notes_at(0).state);
+    notes.until_text(phrases::NOTES_KEYS);
     notes.keys("t");
-    notes.until_text("The projector shows the past");
+    notes.until_text(&fill(phrases::PROJECTOR_SHOWS, &[phrases::PAST_OVERLAY]));
     notes.keys("t");
-    notes.until_text("Space next");
+    notes.until_text(phrases::NOTES_KEYS);
     notes.keys("N");
-    class.until_text("This lesson isn't over");
-    notes.until_text("The projector shows a question");
+    class.until_text(phrases::LESSON_NOT_OVER);
+    notes.until_text(&fill(phrases::PROJECTOR_SHOWS, &[phrases::CONFIRMATION_OVERLAY]));
     notes.keys("y");
     notes.until_text("The second talk");
-    notes.until_text("lesson 2 of 2");
+    notes.until_text(&fill(phrases::CLASS_POSITION, &["2", "2"]));
     class.until_text("The second talk");
     let labs = env.labs_of(class.pid());
     class.keys("q");
-    class.until_text("destroy the lab");
+    class.until_text(phrases::DESTROY_LAB);
     class.keys("\r");
     assert_eq!(class.exit(), 0);
-    notes.until_text("Waiting for a lesson");
+    notes.until_text(phrases::WAITING_FOR_LESSON);
     notes.keys("q");
     assert_eq!(notes.exit(), 0);
     env.assert_gone(&labs);
