@@ -3,6 +3,8 @@
 
 pub mod by_hand;
 mod exit;
+mod expected;
+mod feedback;
 mod homework;
 mod idle;
 mod jobs;
@@ -19,6 +21,7 @@ use crate::support::empty_engine::EmptyEngine;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::images::no_builds;
+use crate::support::phrases::{self, fill};
 use crate::support::terminal::{Terminal, lsns, number_after};
 
 const LARGE: (u16, u16) = (160, 45);
@@ -57,7 +60,7 @@ fn control_sequences_in_arguments_are_escaped() {
 /// Opens the sandbox and waits until it is running.
 fn sandbox(env: &TestEnv, size: (u16, u16)) -> Terminal {
     let terminal = Terminal::start(env, &["up"], size);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal
 }
 
@@ -75,15 +78,15 @@ fn engine_disconnect_and_reconnect_are_shown() {
     proxy.open(true);
     let host = format!("unix://{}", proxy.socket().display());
     let mut terminal = Terminal::start_in(&env, &[("DOCKER_HOST", &host)], &["up"], SMALL);
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     proxy.cut();
-    terminal.until_text("What you see may be stale");
+    terminal.until_text(phrases::STALE);
     terminal.until_text("▲ stale");
     proxy.open(true);
-    terminal.until_no("What you see may be stale");
-    terminal.until_text("● live");
+    terminal.until_no(phrases::STALE);
+    terminal.until_text(phrases::LIVE);
     terminal.command("freeze s1");
-    terminal.until_text("s1 is frozen");
+    terminal.until_text(phrases::S1_FROZEN);
     leave(&env, &mut terminal);
 }
 
@@ -100,7 +103,7 @@ pub fn leave(env: &TestEnv, terminal: &mut Terminal) {
     let labs = env.labs_of(terminal.pid());
     assert_eq!(labs.len(), 1, "one lab: {labs:?}");
     terminal.keys("q");
-    terminal.until_text("destroy the lab");
+    terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\r");
     assert_eq!(terminal.exit(), 0);
     terminal.assert_restored();
@@ -118,7 +121,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     terminal.command("freeze s1");
 
     // On a busy machine commits wait for s1 before it is frozen, too.
-    terminal.until_text("s1 is frozen");
+    terminal.until_text(phrases::S1_FROZEN);
     terminal.until("commits that wait for s1", |s| {
         let names_s1 = s.contains("needs s1");
         (number_after(s, "Commits waiting")? > 0 && names_s1).then_some(())
@@ -128,12 +131,12 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
         (number_after(s, "… pending")? == 0 && number_after(s, "Commits waiting").is_none()).then_some(())
     });
     terminal.keys(":");
-    terminal.until_text("type a command");
+    terminal.until_text(phrases::EMPTY_PROMPT);
     terminal.keys("kill p");
     terminal.until_text(": kill p");
     terminal.keys("\r");
     terminal.until_text("p is down");
-    terminal.until_no("Tab completes");
+    terminal.until_no(phrases::PROMPT_KEYS);
     terminal.command("promote s1");
     terminal.until_text("◆ s1");
     let before = terminal.until("the count", acked);
@@ -168,8 +171,8 @@ fn the_start_screen_opens_the_sandbox() {
     };
 
     let mut terminal = Terminal::start(&env, &[], SMALL);
-    terminal.until_text("Open the sandbox");
-    terminal.until_text("First steps");
+    terminal.until_text(phrases::OPEN_SANDBOX);
+    terminal.until_text(phrases::FIRST_LESSON);
     terminal.resize(100, 30);
 
     // The key hints are at the bottom of the new size, so the resize was processed (see below).
@@ -181,24 +184,24 @@ fn the_start_screen_opens_the_sandbox() {
 
     // `?` explains; the sandbox is below the next lesson.
     terminal.keys("?");
-    terminal.until_text("type to search");
+    terminal.until_text(phrases::HELP_KEYS);
     terminal.keys("\x1b");
-    terminal.until_no("type to search");
+    terminal.until_no(phrases::HELP_KEYS);
     terminal.keys("\x1b[B");
     terminal.keys("\r");
     terminal.until_text("replab up --standbys 3");
     terminal.keys("\x1b[B");
     terminal.keys("\r");
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     terminal.until_text("4 nodes");
 
     // And back, and there again.
     terminal.keys("q");
-    terminal.until_text("back to the start screen");
+    terminal.until_text(phrases::BACK_TO_START);
     terminal.keys("b");
     terminal.until_text("replication lab: real servers");
     terminal.keys("\r");
-    terminal.until_text("● live");
+    terminal.until_text(phrases::LIVE);
     leave(&env, &mut terminal);
 }
 
@@ -209,7 +212,7 @@ fn the_start_screen_is_left_by_q_and_by_a_signal() {
     };
     for end in ["q", "\x03", "TERM", "HUP"] {
         let mut terminal = Terminal::start(&env, &[], SMALL);
-        terminal.until_text("Open the sandbox");
+        terminal.until_text(phrases::OPEN_SANDBOX);
         let code = match end {
             "TERM" => {
                 terminal.signal(Signal::TERM);
@@ -240,8 +243,8 @@ fn sizes_windows_and_wrong_keys() {
     terminal.until_text("replab needs 60×16; this terminal is 48×10");
     terminal.resize(1, 1);
     terminal.resize(80, 24);
-    terminal.until_text("● live");
-    terminal.until_text("In words");
+    terminal.until_text(phrases::LIVE);
+    terminal.until_text(phrases::RULE_PANEL);
     terminal.resize(160, 45);
     terminal.until_text("Commit latency");
     terminal.keys("?");
@@ -257,27 +260,27 @@ fn sizes_windows_and_wrong_keys() {
     });
     terminal.until_text("make this standby");
     terminal.keys("\x1b");
-    terminal.until_text("In words");
+    terminal.until_text(phrases::RULE_PANEL);
     terminal.keys("~");
     terminal.until_text("that key does nothing here");
     terminal.keys(":");
-    terminal.until_text("type a command");
+    terminal.until_text(phrases::EMPTY_PROMPT);
     terminal.keys("frezze s1");
     terminal.until_text(": frezze s1");
     terminal.keys("\r");
-    terminal.until_text("did you mean `freeze`");
+    terminal.until_text(&fill(phrases::DID_YOU_MEAN, &["freeze"]));
     terminal.keys("\x1b");
     terminal.until_no("did you mean");
     terminal.keys("\t\t");
     terminal.until_text("▸Commits waiting");
     terminal.keys("+");
-    terminal.until_no("In words");
+    terminal.until_no(phrases::RULE_PANEL);
     terminal.keys("\x1b");
-    terminal.until_text("In words");
+    terminal.until_text(phrases::RULE_PANEL);
     terminal.keys("q");
-    terminal.until_text("destroy the lab");
+    terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\x1b");
-    terminal.until_no("destroy the lab");
+    terminal.until_no(phrases::DESTROY_LAB);
     leave(&env, &mut terminal);
 }
 
@@ -318,7 +321,7 @@ fn end(env: &TestEnv, terminal: &mut Terminal, how: ExitMethod) {
         ExitMethod::CtrlC => {
             // The first asks, the second means it.
             terminal.keys("\x03");
-            terminal.until_text("destroy the lab");
+            terminal.until_text(phrases::DESTROY_LAB);
             terminal.keys("\x03");
             &[0]
         }
@@ -377,7 +380,7 @@ fn no_color_disables_colours() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, colours) in [(&[][..], true), (&["--no-color"], false)] {
         let mut terminal = Terminal::start(&env, words, LARGE);
-        terminal.until_text("Open the sandbox");
+        terminal.until_text(phrases::OPEN_SANDBOX);
         assert_eq!(terminal.has_colours(), colours, "{words:?}");
         terminal.keys("q");
         assert_eq!(terminal.exit(), 0);
@@ -395,9 +398,9 @@ fn modified_keys_and_pastes_trigger_nothing() {
     let mut terminal = sandbox(&env, SMALL);
     for (typed, printed) in [
         ("\x1bk", "that key does nothing here"),
-        ("kop", "pasted text does nothing here"),
-        ("kill p\r", "pasted text does nothing here"),
-        ("\x1b[200~k\x1b[201~", "pasted text does nothing here"),
+        ("kop", phrases::PASTE_IGNORED),
+        ("kill p\r", phrases::PASTE_IGNORED),
+        ("\x1b[200~k\x1b[201~", phrases::PASTE_IGNORED),
     ] {
         terminal.keys(typed);
         terminal.until_text(printed);
@@ -417,7 +420,7 @@ fn dumb_terminal_gets_plain_lines() {
     };
     for (term, size) in [("dumb", LARGE), ("xterm-256color", (0, 0))] {
         let mut terminal = Terminal::start_in(&env, &[("TERM", term)], &["up"], size);
-        terminal.until_text("3 nodes are up");
+        terminal.until_text(&format!("3 {}", phrases::NODES_UP));
         assert!(
             !terminal.has_colours() && !terminal.text().contains('╭'),
             "{}",
@@ -444,7 +447,7 @@ fn output_matches_terminal_capabilities() {
             .chain(says.map(|says| ("COLORTERM", says)))
             .collect();
         let mut terminal = Terminal::start_anywhere(&env, &more, &[], LARGE);
-        terminal.until_text("Open the sandbox");
+        terminal.until_text(phrases::OPEN_SANDBOX);
         let text = terminal.text();
         assert_eq!(
             (terminal.has_colours(), terminal.has_full_colours()),

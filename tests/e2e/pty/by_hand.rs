@@ -1,27 +1,27 @@
 //! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a
 //! beginner makes mistakes first.
 
+use super::expected::Expected::{
+    AnyOf, FeedbackFrom, FeedbackWhen, Filled, GeneralFeedback, NotReloaded, Promoted, Stopped, Text,
+};
 use super::learner::Act::{Command, ForgetsReload, Instead, Key, Retry, Sees, Shell, TypesOutside};
-use super::learner::{Act, Detour, play};
+use super::learner::{Act, Detour, detour_point, play};
 use crate::support::env::Backend;
 use crate::support::patroni;
+use crate::support::phrases;
 
 const TYPES_OUTSIDE_THE_SHELL: &[Act] = &[TypesOutside("pg_dump")];
-const STOPS_THE_PRIMARY: &[Act] = &[
-    Shell("p", "pg_ctl stop"),
-    Sees("p is down, and the lesson didn't ask you to stop it"),
-    Retry,
-];
+const STOPS_THE_PRIMARY: &[Act] = &[Shell("p", "pg_ctl stop"), Sees(Stopped("p")), Retry];
 
 const FIRST_STEPS: &[Detour] = &[
     ("trace", TYPES_OUTSIDE_THE_SHELL),
-    ("trace", &[Key("k"), Sees("The lesson asks for"), Key("\x1b")]),
+    ("trace", &[Key("k"), Sees(Text(phrases::LESSON_ASKS_FOR)), Key("\x1b")]),
     ("trace", STOPS_THE_PRIMARY),
     (
         "SELECT words",
         &[
             Command("sql p SELECT words FROM greeting"),
-            Sees("went to p, but this step is for s1"),
+            Sees(Filled(phrases::WRONG_NODE, &["p", "s1"])),
         ],
     ),
 ];
@@ -31,10 +31,10 @@ const BY_HAND: &[Detour] = &[
         "CREATE ROLE",
         &[
             Shell("s1", "psql -c 'CREATE ROLE replicator LOGIN REPLICATION'"),
-            Sees("this is s1's shell"),
-            Sees("The role is on s1, but s1 will log in to p"),
+            Sees(Filled(phrases::WRONG_SHELL, &["s1"])),
+            Sees(FeedbackFrom("s1", "rolname = 'replicator'")),
             Shell("p", "psql -c 'CREATE ROLE replicator LOGIN'"),
-            Sees("The role replicator lacks REPLICATION"),
+            Sees(FeedbackFrom("p", "NOT rolreplication")),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
         ],
     ),
@@ -45,12 +45,12 @@ const BY_HAND: &[Detour] = &[
                 "p",
                 "echo 'host replication replicator all scram-sha-256' >> pg_hba.conf; pg_ctl reload",
             ),
-            Sees("The line went to ~/pg_hba.conf"),
+            Sees(FeedbackFrom("p", "test -e ~/pg_hba.conf")),
             Shell(
                 "p",
                 "cp $PGDATA/pg_hba.conf saved; echo 'host replication replicator' >> $PGDATA/pg_hba.conf",
             ),
-            Sees("of pg_hba.conf is wrong"),
+            Sees(Text(phrases::INVALID_HBA_LINE)),
             Shell("p", "cp saved $PGDATA/pg_hba.conf"),
         ],
     ),
@@ -61,19 +61,19 @@ const BY_HAND: &[Detour] = &[
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
             ),
-            Sees("doesn't name s1"),
+            Sees(FeedbackWhen("rule != off")),
         ],
     ),
     (
         "host=localhost",
-        &[Shell("s1", "touch standby.signal"), Sees("has no primary_conninfo yet")],
+        &[
+            Shell("s1", "touch standby.signal"),
+            Sees(FeedbackFrom("s1", "else echo")),
+        ],
     ),
     (
         "pg_ctl restart",
-        &[
-            Shell("s1", "pg_ctl reload"),
-            Sees("it looks for standby.signal only when it starts"),
-        ],
+        &[Shell("s1", "pg_ctl reload"), Sees(FeedbackWhen("role(s1) = primary"))],
     ),
     (
         "host=$P_HOST",
@@ -82,14 +82,14 @@ const BY_HAND: &[Detour] = &[
                 "s1",
                 r#"echo 'primary_conninfo = '"'"'host=$P_HOST'"'" >> $PGDATA/postgresql.conf; pg_ctl reload"#,
             ),
-            Sees("expands variables only in double quotes"),
+            Sees(FeedbackFrom("s1", "*'$'*)")),
         ],
     ),
     (
         "names = ''",
         &[
             ForgetsReload("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = ''""#),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("p", "postgresql.auto.conf")),
         ],
     ),
     ("pg_ctl stop", STOPS_THE_PRIMARY),
@@ -97,13 +97,14 @@ const BY_HAND: &[Detour] = &[
         "pgpass",
         &[
             Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D copy -c fast"),
-            Sees("The copy is in ~/copy"),
+            Sees(FeedbackFrom("s1", "$dir/backup_manifest")),
+            Sees(Text("~/copy")),
             Shell("s1", "rm -r copy"),
             // A problem that begins in the first two seconds of a step isn't attributed to the learner.
             Shell("s1", "sleep 2; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -c fast"),
             Shell("s1", "pg_ctl start -l ~/server.log"),
-            Sees("Without -R, s1 has started as a second primary"),
-            Sees("After Ctrl-] or F12, Y shows a fix"),
+            Sees(FeedbackWhen("role(s1) = primary")),
+            Sees(Text(phrases::FIX_OFFER_IN_SHELL)),
             Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
             Shell("s1", "echo '*:*:*:replicator:secret' >> ~/.pgpass"),
             Shell(
@@ -111,7 +112,7 @@ const BY_HAND: &[Detour] = &[
                 "pg_basebackup -h $P_HOST -p $P_PORT -U replicator -D $PGDATA -c fast -R",
             ),
             Shell("s1", "pg_ctl start -l ~/server.log"),
-            Sees("Without -d application_name=s1"),
+            Sees(FeedbackFrom("p", "lower(application_name) <> 's1'")),
             Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
         ],
     ),
@@ -123,33 +124,29 @@ const READ_REPLICAS: &[Detour] = &[
         "from standbys",
         &[
             Shell("s1", "pg_ctl promote"),
-            Sees("s1 is a primary now"),
-            Sees("Two primaries are accepting writes"),
+            Sees(Promoted("s1")),
+            Sees(Text(phrases::TWO_PRIMARIES)),
             Retry,
         ],
     ),
-    (
-        "from token",
-        &[
-            Shell("s2", "pg_ctl stop"),
-            Sees("s2 is down, and the lesson didn't ask you"),
-            Retry,
-        ],
-    ),
+    ("from token", &[Shell("s2", "pg_ctl stop"), Sees(Stopped("s2")), Retry]),
 ];
 
 const ASYNC_FAILOVER: &[Detour] = &[
     ("promote s1", TYPES_OUTSIDE_THE_SHELL),
     (
         "promote s1",
-        &[Shell("s2", "psql -c 'SELECT 1'"), Sees("this is s2's shell")],
+        &[
+            Shell("s2", "psql -c 'SELECT 1'"),
+            Sees(Filled(phrases::WRONG_SHELL, &["s2"])),
+        ],
     ),
     (
         "promote s1",
         &[
             Shell("s2", "pg_ctl promote"),
-            Sees("s2 is a primary now"),
-            Sees("acknowledged write"),
+            Sees(Promoted("s2")),
+            Sees(Text(phrases::ACKNOWLEDGED_WRITE)),
             Retry,
         ],
     ),
@@ -160,14 +157,14 @@ const SYNC_BLOCKS: &[Detour] = &[
         "sync first 1",
         &[
             Command("sync first 1 (s2)"),
-            Sees("this step asks for sync first 1 (s1)"),
+            Sees(Filled(phrases::WRONG_COMMAND, &["sync first 1 (s1)"])),
             Shell("s1", "psql -c 'SELECT 1'"),
-            Sees("this is s1's shell"),
+            Sees(Filled(phrases::WRONG_SHELL, &["s1"])),
             ForgetsReload(
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'""#,
             ),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("p", "postgresql.auto.conf")),
         ],
     ),
     ("stop s1", STOPS_THE_PRIMARY),
@@ -179,18 +176,14 @@ const SWITCHOVER: &[Detour] = &[
         "switchover",
         &[
             Shell("s2", "pg_ctl promote"),
-            Sees("s2 is a primary now"),
-            Sees("Two primaries are accepting writes"),
+            Sees(Promoted("s2")),
+            Sees(Text(phrases::TWO_PRIMARIES)),
             Retry,
         ],
     ),
     (
         "kill s1",
-        &[
-            Shell("s2", "pg_ctl stop -m immediate"),
-            Sees("s2 is down, and the lesson didn't ask you"),
-            Retry,
-        ],
+        &[Shell("s2", "pg_ctl stop -m immediate"), Sees(Stopped("s2")), Retry],
     ),
 ];
 
@@ -199,15 +192,21 @@ const DIVERGED: &[Detour] = &[
         "follow s2",
         &[
             Shell("s1", "psql -c 'SELECT 1'"),
-            Sees("this is s1's shell"),
+            Sees(Filled(phrases::WRONG_SHELL, &["s1"])),
             ForgetsReload(
                 "s2",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S1_HOST port=$S1_PORT'""#,
             ),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("s2", "postgresql.auto.conf")),
         ],
     ),
-    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("been rewound yet")]),
+    (
+        "rejoin s2",
+        &[
+            Shell("s2", "pg_ctl start"),
+            Sees(FeedbackWhen("log(s2) !~ does not exist")),
+        ],
+    ),
 ];
 
 const FULL_DISK: &[Detour] = &[
@@ -215,7 +214,10 @@ const FULL_DISK: &[Detour] = &[
     ("stop s1", STOPS_THE_PRIMARY),
     (
         "CHECKPOINT",
-        &[Command("sql s2 CHECKPOINT"), Sees("went to s2, but this step is for p")],
+        &[
+            Command("sql s2 CHECKPOINT"),
+            Sees(Filled(phrases::WRONG_NODE, &["s2", "p"])),
+        ],
     ),
     (
         "CHECKPOINT",
@@ -224,7 +226,7 @@ const FULL_DISK: &[Detour] = &[
                 "p",
                 r#"psql -c "SELECT pg_copy_physical_replication_slot('s1', 'saved'), pg_drop_replication_slot('s1')""#,
             ),
-            Sees("s1's slot has been dropped"),
+            Sees(FeedbackFrom("p", "NOT EXISTS")),
             Shell(
                 "p",
                 r#"psql -c "SELECT pg_copy_physical_replication_slot('saved', 's1'), pg_drop_replication_slot('saved')""#,
@@ -238,7 +240,8 @@ const NOT_A_BACKUP: &[Detour] = &[
         "backup",
         &[
             Shell("p", "pg_basebackup -D b1 -c fast"),
-            Sees("The backup is in ~/b1"),
+            Sees(FeedbackFrom("p", "$dir/backup_manifest")),
+            Sees(Text("~/b1")),
             Shell("p", "rm -r b1"),
         ],
     ),
@@ -249,20 +252,20 @@ const NOT_A_BACKUP: &[Detour] = &[
                 "p",
                 r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'"; pg_ctl reload"#,
             ),
-            Sees("You have set the delay on p, but this step is for s2"),
+            Sees(FeedbackFrom("p", "current_setting('recovery_min_apply_delay')")),
             Shell(
                 "p",
                 "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload",
             ),
             ForgetsReload("s2", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'""#),
-            Sees("on s2, postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("s2", "postgresql.auto.conf")),
         ],
     ),
     (
         "replay pause",
         &[
             Shell("s1", "psql -c 'SELECT pg_wal_replay_pause()'"),
-            Sees("You have paused replay on s1"),
+            Sees(FeedbackWhen("replay_paused(s1) = yes")),
             Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
         ],
     ),
@@ -273,19 +276,22 @@ const PUBLICATION: &[Detour] = &[
         "CREATE PUBLICATION",
         &[
             Shell("a", "psql -c 'CREATE PUBLICATION france FOR TABLE orders'"),
-            Sees("france has no row filter"),
+            Sees(FeedbackFrom("a", "rowfilter IS NULL")),
             Shell("a", "psql -c 'DROP PUBLICATION france'"),
         ],
     ),
     (
         "CREATE SUBSCRIPTION",
-        &[Shell("a", "psql -c 'SELECT 1'"), Sees("this is a's shell")],
+        &[
+            Shell("a", "psql -c 'SELECT 1'"),
+            Sees(Filled(phrases::WRONG_SHELL, &["a"])),
+        ],
     ),
     (
         "sql a ALTER TABLE orders ADD",
         &[
             Shell("b", "psql -c 'ALTER TABLE orders ADD price int'"),
-            Sees("b has the column, but this step is for server a"),
+            Sees(FeedbackFrom("b", "count(price)")),
             Shell("b", "psql -c 'ALTER TABLE orders DROP price'"),
         ],
     ),
@@ -293,178 +299,177 @@ const PUBLICATION: &[Detour] = &[
 
 const BUILD_A_STANDBY: &[Detour] = &[
     (
-        "Let a standby log in",
+        "task 1",
         &[
             Key("f"),
-            Sees("use the shell and SQL"),
+            Sees(Text(phrases::NO_LAB_COMMANDS)),
             Shell("p", r#"psql -c "CREATE ROLE replicator REPLICATION""#),
-            Sees("The role replicator needs LOGIN"),
+            Sees(FeedbackFrom("p", "NOT rolcanlogin")),
             Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
-            Sees("The role replicator needs REPLICATION"),
+            Sees(FeedbackFrom("p", "NOT rolreplication")),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
             ForgetsReload(
                 "p",
                 "echo 'host all replicator all scram-sha-256' >> $PGDATA/pg_hba.conf",
             ),
-            Sees("pg_hba.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("p", "pg_hba.conf")),
             Shell("p", "pg_ctl reload"),
-            Sees("which doesn't include replication"),
+            Sees(FeedbackFrom("p", "NOT 'replication' = ANY")),
             Shell(
                 "p",
                 "echo 'host replication replicator all md5' > $PGDATA/pg_hba.conf; pg_ctl reload",
             ),
-            Sees("You overwrote pg_hba.conf"),
+            Sees(FeedbackFrom("p", "! grep -q '^local'")),
             Shell("p", "cat ~/hba.orig >> $PGDATA/pg_hba.conf; pg_ctl reload"),
         ],
     ),
     (
-        "Copy p",
+        "task 2",
         &[
             Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -c fast"),
-            Sees("The copy has no standby.signal"),
+            Sees(FeedbackFrom("s1", "! test -e $PGDATA/standby.signal")),
             Shell("s1", "rm -r $PGDATA"),
         ],
     ),
     (
-        "Make it synchronous",
+        "task 3",
         &[
             Shell(
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#,
             ),
-            Sees("You have set synchronous_standby_names on s1, but only the primary p uses it"),
+            Sees(FeedbackFrom("s1", "current_setting('synchronous_standby_names')")),
             ForgetsReload(
                 "p",
                 r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#,
             ),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("p", "postgresql.auto.conf")),
             Shell("p", "pg_ctl reload"),
-            Sees("The setting matches no standby, so all commits are waiting"),
+            Sees(FeedbackFrom("p", "sync_state = 'async'")),
         ],
     ),
 ];
 
 const FAIL_OVER: &[Detour] = &[
     (
-        "Promote a standby",
+        "task 1",
         &[
             Shell("s1", "pg_ctl promote"),
-            Sees("s2 had more WAL than s1;"),
-            Sees("acknowledged writes are lost"),
+            Sees(Filled(phrases::LOST_BY_PROMOTION, &["s2", "s1"])),
+            Sees(Text(phrases::ACKNOWLEDGED_WRITE)),
             Retry,
         ],
     ),
     (
-        "Repoint s1",
+        "task 2",
         &[
             Shell(
                 "s1",
                 r#"echo "primary_conninfo = 'host=$S2_HOST'" >> $PGDATA/postgresql.conf; pg_ctl reload"#,
             ),
-            Sees("postgresql.auto.conf overrides it"),
+            Sees(FeedbackFrom("s1", "grep -q ^primary_conninfo")),
             Shell(
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=typo'"; pg_ctl reload"#,
             ),
-            Sees("the role"),
+            Sees(AnyOf(&[
+                FeedbackWhen("log(s1) ~ password"),
+                FeedbackWhen("log(s1) ~ no pg_hba.conf entry"),
+            ])),
             ForgetsReload(
                 "s1",
                 r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'""#,
             ),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("s1", "postgresql.auto.conf")),
             Shell("s1", "pg_ctl reload"),
-            Sees("is asking for a slot that s2 doesn't have"),
+            Sees(FeedbackWhen("log(s1) ~ does not exist")),
             Shell("s1", "psql -c 'ALTER SYSTEM RESET primary_conninfo'; pg_ctl reload"),
-            Sees("doesn't point to s2 yet"),
+            Sees(GeneralFeedback),
         ],
     ),
     (
-        "Bring p back",
-        &[Shell("p", "pg_ctl start"), Sees("There are two primaries now"), Retry],
+        "task 3",
+        &[Shell("p", "pg_ctl start"), Sees(FeedbackWhen("primaries > 1")), Retry],
     ),
 ];
 
 const SUBSCRIBE: &[Detour] = &[
     (
-        "Publish the table",
+        "task 1",
         &[
             Shell("b", "psql -c 'CREATE USER replicator REPLICATION'"),
-            Sees("The role is on b, but b needs it to log in to server a"),
+            Sees(FeedbackFrom("b", "rolname = 'replicator'")),
             Shell("a", "psql -c 'CREATE USER replicator REPLICATION'"),
-            Sees("The role replicator can't read products yet"),
+            Sees(FeedbackFrom("a", "NOT has_table_privilege")),
             Shell("a", "psql -c 'DROP ROLE replicator'"),
         ],
     ),
     (
-        "Subscribe to it",
+        "task 2",
         &[
             Shell(
                 "b",
                 r#"psql -c "CREATE SUBSCRIPTION s CONNECTION 'host=$A_HOST port=$A_PORT dbname=lab user=replab' PUBLICATION shop""#,
             ),
-            Sees("b has no products table yet"),
+            Sees(FeedbackFrom("b", "to_regclass('products') IS NULL")),
         ],
     ),
     (
-        "Watch a change",
+        "task 3",
         &[
             Shell("b", r#"psql -c "UPDATE products SET name = 'coffee' WHERE id = 1""#),
-            Sees("You have changed the row on b, but nothing goes back to server a"),
+            Sees(FeedbackFrom("b", "name = 'coffee'")),
         ],
     ),
 ];
 
 const DROPPED_TABLE: &[Detour] = &[
     (
-        "Restore to before",
+        "task 2",
         &[
             Shell("r", "mkdir -p $PGDATA; cp -a $BACKUPS/b1 $PGDATA"),
-            Sees("The backup is in $PGDATA/b1"),
+            Sees(FeedbackFrom("r", "test -e $PGDATA/b1")),
             Shell("r", "rm -r $PGDATA; cp -a $BACKUPS/b1 $PGDATA; touch recovery.signal"),
-            Sees("recovery.signal is in ~"),
+            Sees(FeedbackFrom("r", "test -e ~/recovery.signal")),
             Shell(
                 "r",
                 r#"mv recovery.signal $PGDATA; echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#,
             ),
-            Sees("it would write to the archive"),
+            Sees(FeedbackFrom("r", "! has 'archive_mode")),
             Shell("r", "echo 'archive_mode = off' >> $PGDATA/postgresql.auto.conf"),
-            Sees("r has no recovery target yet"),
+            Sees(FeedbackFrom("r", "! has 'recovery_target")),
             Shell("r", "pg_ctl start"),
-            Sees("r has replayed the DROP"),
+            Sees(FeedbackFrom("r", "WHEN 0")),
             Shell(
                 "r",
                 "pg_ctl stop; echo 'recovery_target_tim = 1' >> $PGDATA/postgresql.auto.conf; pg_ctl start",
             ),
-            Sees("r's log says: configuration file"),
-            Sees("empty $PGDATA and copy again"),
+            Sees(Filled(phrases::LOG_SAYS, &["r", "configuration file"])),
+            Sees(FeedbackFrom("r", "backup_label.old")),
             Shell("r", "rm -r $PGDATA"),
         ],
     ),
     (
-        "Copy the old orders",
-        &[
-            Shell("p", "pg_ctl stop"),
-            Sees("p is down, and the shop with it"),
-            Retry,
-        ],
+        "task 3",
+        &[Shell("p", "pg_ctl stop"), Sees(FeedbackWhen("state(p) = down")), Retry],
     ),
 ];
 
 const LEADER_KEY: &[Detour] = &[
     ("kill p", TYPES_OUTSIDE_THE_SHELL),
-    ("kill p", &[Key("O"), Sees("Patroni decides when to fail over")]),
-    ("start p", &[Key("K"), Sees("may still renew its lease")]),
+    ("kill p", &[Key("O"), Sees(Text(phrases::PATRONI_DECIDES))]),
+    ("start p", &[Key("K"), Sees(Text(phrases::LEASE_MAY_RENEW))]),
 ];
 
 const NO_FAILOVER: &[Detour] = &[
-    ("The shop is down", TYPES_OUTSIDE_THE_SHELL),
+    ("task 1", TYPES_OUTSIDE_THE_SHELL),
     (
-        "The shop is down",
+        "task 1",
         &[
             Shell("s1", "patronictl resume"),
-            Sees("no longer paused, and still has no leader"),
+            Sees(FeedbackFrom("s1", "pause.: *true")),
             Shell("s1", "sed -i 's/nofailover: true/nofailover: false/' patroni.yml"),
-            Sees("hasn't read the changed file"),
+            Sees(FeedbackFrom("s1", "! grep -q 'nofailover: true'")),
             Shell("s1", "patronictl edit-config -q --force -s pause=true"),
         ],
     ),
@@ -481,54 +486,54 @@ const HAPROXY: &[Detour] = &[(
             "s2",
             "haproxy -D -f haproxy.cfg -p haproxy.pid 2>&1 | grep -o 'cannot b... socket'",
         ),
-        Sees("cannot bind socket"),
-        Sees("the old HAProxy still runs"),
+        Sees(Text("cannot bind socket")),
+        Sees(FeedbackFrom("s2", "grep -q shutdown-sessions")),
         Shell("s2", "cp saved haproxy.cfg"),
     ],
 )];
 
 const RESTART_ALL: &[Detour] = &[
     (
-        "Change the setting",
+        "task 1",
         &[
             Shell("p", "psql -c 'ALTER SYSTEM SET max_connections = 200'"),
-            Sees("ALTER SYSTEM has no effect"),
+            Sees(FeedbackFrom("p", "$PGDATA/postgresql.auto.conf")),
             Shell("p", "patronictl edit-config -q --force -s max_connections=200"),
-            Sees("-p, not -s"),
+            Sees(FeedbackFrom("p", "max_connections.: ?150")),
             Shell("p", "psql -c 'ALTER SYSTEM RESET max_connections'"),
             Shell("p", "patronictl edit-config -q --force -p max_connections=300"),
-            Sees("a new value, but not 200"),
+            Sees(FeedbackFrom("p", "'150|200'")),
         ],
     ),
     (
-        "Restart all three",
+        "task 2",
         &[
             Shell("p", "patronictl restart lab s1 --force"),
-            Sees("s2 still needs a restart"),
+            Sees(FeedbackWhen("pending_restart(s2) = yes")),
         ],
     ),
 ];
 
 const ORDER_OF_CHECKS: &[Detour] = &[
     (
-        "Repair s1",
+        "task 1",
         &[
             Key("L"),
-            Sees("this task gives you only the shells"),
+            Sees(Text(phrases::ONLY_SHELLS)),
             ForgetsReload(
                 "s1",
                 "echo \"primary_conninfo = 'host=$P_HOST port=1'\" >> $PGDATA/postgresql.auto.conf",
             ),
-            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Sees(NotReloaded("s1", "postgresql.auto.conf")),
             Shell("s1", "sed -i '$d' $PGDATA/postgresql.auto.conf; pg_ctl reload"),
-            Sees("s1 isn't streaming yet"),
+            Sees(FeedbackWhen("link(s1) != streaming")),
         ],
     ),
     (
-        "Let s2 catch up",
+        "task 2",
         &[
             Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
-            Sees("Replay on s2 is still paused"),
+            Sees(FeedbackWhen("replay_paused(s2) = yes")),
         ],
     ),
 ];
@@ -647,4 +652,27 @@ fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
             .count();
         assert!(named >= 3 || !(is_core || is_shell_exercise), "{name} has {named}");
     }
+}
+
+/// Fails without a server if a lesson has lost a step or a feedback entry that a detour relies on. The snapshot shows
+/// which sentence each mistake must get.
+#[lab_test]
+fn every_detour_finds_its_step_and_its_feedback() {
+    let mut lines = Vec::new();
+    for (lesson, detours) in PLAYED {
+        let steps = replab_scenario::load(lesson).unwrap().script.steps;
+        for (words, acts) in *detours {
+            let mut points = (0..steps.len()).filter_map(|at| detour_point(&steps, at));
+            let Some((_, step)) = points.find(|(label, _)| label.contains(words)) else {
+                panic!("lesson {lesson} has no turn or task for {words:?}");
+            };
+
+            for act in *acts {
+                if let Sees(expected) = act {
+                    lines.push(format!("{lesson}, {words}: {}", expected.texts(step).join(" | ")));
+                }
+            }
+        }
+    }
+    insta::assert_snapshot!("feedback_on_mistakes", lines.join("\n"));
 }

@@ -5,11 +5,13 @@ use std::time::UNIX_EPOCH;
 use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Step, StepKind};
 
+use super::expected::{Expected, shows};
 use super::shell_pane::LEAVE;
 use super::{SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::wait_until;
+use crate::support::phrases;
 use crate::support::screen::{lesson_lines, shown_commands, text_number};
 use crate::support::terminal::{Terminal, number_after};
 
@@ -32,8 +34,8 @@ pub enum Act {
     TypesOutside(&'static str),
     /// Gives a command at the `:` prompt.
     Command(&'static str),
-    /// The screen must name the mistake with these words.
-    Sees(&'static str),
+    /// The screen must name the mistake in this way.
+    Sees(Expected),
     /// Accepts the offer to try again.
     Retry,
     /// Reloads the page, if the lab is in a browser.
@@ -109,8 +111,26 @@ impl Screen for Tab {
     }
 }
 
-/// What to do before the turn whose first command, or the task whose text, contains these words.
+/// What to do before the turn whose first command contains these words, or before a task, such as "task 2".
 pub type Detour = (&'static str, &'static [Act]);
+
+/// The text in which a [`Detour`]'s words are searched, and the step that has the feedback. None unless the step at this
+/// index is a turn or a task.
+pub fn detour_point(steps: &[Step], at: usize) -> Option<(String, &Step)> {
+    let step = &steps[at];
+    match &step.kind {
+        StepKind::Do(commands) if step.by_learner => Some((commands[0].to_string(), step)),
+        StepKind::Task(_) => {
+            let goal = steps[at..]
+                .iter()
+                .find(|step| matches!(step.kind, StepKind::Goal { .. }))?;
+            let is_task = |step: &&Step| matches!(step.kind, StepKind::Task(_));
+            let number = steps[..=at].iter().filter(is_task).count();
+            Some((format!("task {number}"), goal))
+        }
+        _ => None,
+    }
+}
 
 struct Learner<S> {
     terminal: S,
@@ -123,13 +143,20 @@ struct Learner<S> {
 }
 
 fn focused_shell(screen: &str) -> Option<String> {
-    Some(screen.split_once("▸Shell on ")?.1.split(' ').next()?.to_owned())
+    Some(
+        screen
+            .split_once(phrases::FOCUSED_SHELL)?
+            .1
+            .split(' ')
+            .next()?
+            .to_owned(),
+    )
 }
 
 /// While a command still runs, the hint about Ctrl-C pushes the one about F12 off the last line.
 fn shell_has_keys(screen: &str) -> bool {
     let key_line = screen.trim_end().lines().last().unwrap_or_default();
-    key_line.contains("F12 leaves") || key_line.contains("Ctrl-C clears the line")
+    key_line.contains(phrases::LEAVE_SHELL) || key_line.contains(phrases::CLEAR_LINE)
 }
 
 /// `pg_stat_file` gives whole seconds, so the lab can't see a change that is made in the second of the last reload.
@@ -142,7 +169,7 @@ fn wait_for_next_second() {
 /// What tells a turn from the next one.
 fn turn_on(screen: &str) -> Option<String> {
     let lines = lesson_lines(screen);
-    let instruction = &lines[lines.iter().position(|line| line.contains("Your turn"))?..];
+    let instruction = &lines[lines.iter().position(|line| line.contains(phrases::YOUR_TURN))?..];
     let commands = shown_commands(screen);
     Some(if commands.is_empty() {
         instruction.concat()
@@ -188,7 +215,7 @@ impl<S: Screen> Learner<S> {
 
     fn enter_any_shell(&mut self, node: &str) {
         // Without the panels, no node can be selected.
-        if self.terminal.text().contains("the panels are hidden") {
+        if self.terminal.text().contains(phrases::PANELS_HIDDEN) {
             return self.enter_shell_of_step(node);
         }
 
@@ -204,7 +231,7 @@ impl<S: Screen> Learner<S> {
         let has_prompt = |screen: &str| {
             Some(
                 screen
-                    .split_once("▸Shell on")?
+                    .split_once(phrases::FOCUSED_SHELL)?
                     .1
                     .lines()
                     .any(|line| line.trim_end() == prompt),
@@ -227,7 +254,7 @@ impl<S: Screen> Learner<S> {
                 .filter(char::is_ascii_digit);
             let has_moved_on = text_number(screen).is_some_and(|number| number > self.text);
             // A command that fails the task ends the lesson, which then hides the shell with the status in it.
-            let has_failed_task = screen.contains("you can try again") && !shell_has_keys(screen);
+            let has_failed_task = screen.contains(phrases::TRY_AGAIN) && !shell_has_keys(screen);
             match status {
                 Some(status) => Some(status == '0'),
                 None if has_moved_on => Some(true),
@@ -241,7 +268,7 @@ impl<S: Screen> Learner<S> {
     fn type_shown_commands(&mut self, is_complete: impl Fn(&[(String, String)]) -> bool) {
         let commands = self.terminal.until("the commands, below the whole text", |screen| {
             let commands = shown_commands(screen);
-            (is_complete(&commands) && !screen.contains("lines more")).then_some(commands)
+            (is_complete(&commands) && !screen.contains(phrases::MORE_LINES)).then_some(commands)
         });
         self.last_turn = format!("{commands:?}");
         for (node, command) in &commands {
@@ -277,11 +304,11 @@ impl<S: Screen> Learner<S> {
     /// it had sampled every node once.
     fn wait_for_lesson(&mut self, what: &str, is_there: impl Fn(&str) -> bool) {
         let needs_space = self.terminal.until(what, |screen| {
-            assert!(!screen.contains("The lesson has stopped"), "{screen}");
+            assert!(!screen.contains(phrases::LESSON_STOPPED), "{screen}");
             if is_there(screen) {
                 return Some(false);
             }
-            screen.contains("this is already done").then_some(true)
+            screen.contains(phrases::ALREADY_DONE).then_some(true)
         });
 
         if needs_space {
@@ -292,20 +319,22 @@ impl<S: Screen> Learner<S> {
 
     /// Without leaving the shell.
     fn continue_after_reading(&mut self) {
-        self.terminal.until("Space continues", |screen| {
+        self.terminal.until("the offer to continue", |screen| {
             let is_in_shell = shell_has_keys(screen);
             screen
                 .contains(if is_in_shell {
-                    "Space continues"
+                    phrases::SPACE_CONTINUES_IN_SHELL
                 } else {
-                    "Space  continues"
+                    phrases::SPACE_CONTINUES
                 })
                 .then_some(())
         });
         self.terminal.keys(" ");
     }
 
-    fn do_step(&mut self, step: &Step, next: Option<&Step>) {
+    fn do_step(&mut self, steps: &[Step], at: usize) {
+        let step = &steps[at];
+        let next = steps.get(at + 1);
         if step.is_text() {
             self.wait_for_next_text();
         }
@@ -318,36 +347,36 @@ impl<S: Screen> Learner<S> {
                 }
                 self.continue_after_reading();
             }
-            StepKind::Task(text) => {
+            StepKind::Task(_) => {
                 self.terminal.until_text("○ ");
-                self.take_detours(text);
+                self.take_detours(steps, at);
             }
             StepKind::Goal { .. } => self.solve(step),
             StepKind::Ask(question) => {
                 if shell_has_keys(&self.terminal.text()) {
-                    self.terminal.until_text("1-9 answer");
+                    self.terminal.until_text(phrases::ANSWER_KEYS_IN_SHELL);
                 }
                 self.terminal.keys(&(question.answer + 1).to_string());
             }
             StepKind::Reveal(_) => self.continue_after_reading(),
-            StepKind::Do(commands) if step.by_learner => self.take_turn(&commands[0].to_string()),
+            StepKind::Do(_) if step.by_learner => self.take_turn(steps, at),
             _ => {}
         }
     }
 
     /// By hand if the screen shows how; otherwise the lab does it.
-    fn take_turn(&mut self, first_command: &str) {
+    fn take_turn(&mut self, steps: &[Step], at: usize) {
         let last_turn = self.last_turn.clone();
         self.wait_for_lesson("the next turn", |screen| {
             turn_on(screen).is_some_and(|turn| turn != last_turn)
         });
-        let acts = self.take_detours(first_command);
+        let acts = self.take_detours(steps, at);
         if acts.iter().any(|act| matches!(act, Act::Instead(..))) {
             return;
         }
 
         let screen = self.terminal.text();
-        if screen.contains("By hand") || !shown_commands(&screen).is_empty() {
+        if screen.contains(phrases::BY_HAND) || !shown_commands(&screen).is_empty() {
             self.open_shell();
             self.type_shown_commands(|shown| !shown.is_empty());
         } else {
@@ -367,22 +396,23 @@ impl<S: Screen> Learner<S> {
 
         if !goal.shell_only {
             self.leave_shell();
-            self.terminal.until_text("H for a solution");
+            self.terminal.until_text(phrases::SOLUTION_OFFER);
             self.terminal.keys("H");
         }
     }
 
     /// Returns what was done.
-    fn take_detours(&mut self, step: &str) -> Vec<Act> {
-        let detours = self.detours.extract_if(.., |(words, _)| step.contains(*words));
+    fn take_detours(&mut self, steps: &[Step], at: usize) -> Vec<Act> {
+        let (label, step) = detour_point(steps, at).expect("a turn or a task");
+        let detours = self.detours.extract_if(.., |(words, _)| label.contains(*words));
         let acts: Vec<Act> = detours.flat_map(|(_, acts)| acts).copied().collect();
         for act in &acts {
-            self.act(*act);
+            self.act(*act, step);
         }
         acts
     }
 
-    fn act(&mut self, act: Act) {
+    fn act(&mut self, act: Act, step: &Step) {
         match act {
             Act::Shell(node, command) | Act::Instead(node, command) => {
                 self.enter_any_shell(node);
@@ -401,37 +431,35 @@ impl<S: Screen> Learner<S> {
                 self.leave_shell();
                 self.terminal.type_word(command);
                 // A busy machine reads several keys at once, as if they were pasted.
-                let notices = ["You are typing outside the shell", "pasted text does nothing here"];
+                let notices = [phrases::TYPING_OUTSIDE_SHELL, phrases::PASTE_IGNORED];
                 self.terminal.until("a notice", |screen| {
                     notices.iter().find(|notice| screen.contains(**notice))
                 });
                 self.terminal.keys("\x1b");
-                self.terminal.until_no("Enter or Esc closes");
+                self.terminal.until_no(phrases::NOTICE_KEYS);
             }
             Act::Command(command) => {
                 self.leave_shell();
                 self.terminal.keys(":");
-                self.terminal.until_text("type a command");
+                self.terminal.until_text(phrases::EMPTY_PROMPT);
                 self.terminal.keys(command);
                 self.terminal.until_text(&format!(": {command}"));
                 self.terminal.keys("\r");
-                self.terminal.until_no("Tab completes");
+                self.terminal.until_no(phrases::PROMPT_KEYS);
             }
-            Act::Sees(words) => self.terminal.until(words, |screen| {
-                let flat = screen
-                    .replace(['│', '┃'], " ")
-                    .split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ");
-                flat.contains(words).then_some(())
-            }),
+            Act::Sees(expected) => {
+                let texts = expected.texts(step);
+                self.terminal.until(&texts.join(" or "), |screen| {
+                    texts.iter().any(|text| shows(screen, text)).then_some(())
+                });
+            }
             Act::Reload => self.terminal.reload(),
             Act::Retry => {
-                self.terminal.until_text("you can try again");
+                self.terminal.until_text(phrases::TRY_AGAIN);
                 self.terminal.keys(" ");
-                self.terminal.until_no("you can try again");
+                self.terminal.until_no(phrases::TRY_AGAIN);
                 self.terminal.until("the same turn", |screen| {
-                    (text_number(screen) == Some(self.text) && screen.contains("Your turn")).then_some(())
+                    (text_number(screen) == Some(self.text) && screen.contains(phrases::YOUR_TURN)).then_some(())
                 });
             }
         }
@@ -468,11 +496,11 @@ pub fn play_on<S: Screen>(terminal: S, lesson: &str, major: u32, detours: &[Deto
         text: 0,
         last_turn: String::new(),
     };
-    for (at, step) in steps.iter().enumerate() {
-        learner.do_step(step, steps.get(at + 1));
+    for at in 0..steps.len() {
+        learner.do_step(steps, at);
     }
 
-    learner.terminal.until_text("✔ Finished");
+    learner.terminal.until_text(phrases::FINISHED);
     assert!(
         learner.commands_typed > 0 && learner.detours.is_empty(),
         "left: {:?}",
