@@ -110,7 +110,8 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
             let again = format!(
-                "record it again: REPLAB_BLESS=1 cargo test --test postgres -- --extended lesson/docker-18/{name}"
+                "record it again: REPLAB_BLESS=1 cargo test --test postgres -- --extended --all-combinations \
+                 lesson/docker-18/{name}"
             );
             let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
             let ReplayResult { text, script, today } = play(
