@@ -5,6 +5,7 @@ mod goals;
 mod homework;
 mod keys;
 mod queries;
+mod quotations;
 mod repair_tests;
 mod resuming;
 mod sql_answers;

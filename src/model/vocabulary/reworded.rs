@@ -1,6 +1,9 @@
 //! Refusals that have been reworded since a release. A lesson's `refused` may quote the released wording.
 
-/// Each line has today's wording, a tab, and the released wording. `{name}` stands for the same text in both.
+use crate::vocabulary::text::without_os_error_code;
+
+/// Each line has today's wording, a tab, and the released wording. `{name}` stands for the same text in both. A message
+/// with several released wordings has a line for each. `tests/model/reworded.rs` checks the table against the source.
 const TABLE: &str = include_str!("reworded.tsv");
 
 /// Whether a refusal contains this quotation, or did so in its released wording.
@@ -9,13 +12,18 @@ pub fn contains_quotation(refusal: &str, quotation: &str) -> bool {
         return true;
     }
 
+    // Released messages included the system's error number.
+    let without_code = without_os_error_code(quotation);
+    let is_quoted =
+        |text: &String| text.contains(quotation) || (!without_code.is_empty() && text.contains(&without_code));
+
     // A refusal may be put together from several messages, and one message may have had several wordings.
     let mut wordings = vec![refusal.to_owned()];
     for (today, released) in rows() {
         let earlier = wordings.iter().filter_map(|text| replace(text, today, released));
         wordings.extend(earlier.take(MAX_WORDINGS_PER_ROW).collect::<Vec<_>>());
     }
-    wordings.iter().any(|text| text.contains(quotation))
+    wordings.iter().any(is_quoted)
 }
 
 /// A refusal may repeat the user's text, which could match every row.
