@@ -42,7 +42,7 @@ fn files_with_extension(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 /// Whether a file is src/runtime/docker.rs or below src/runtime/docker, for "runtime/docker".
-fn is_within(path: &Path, module: &str) -> bool {
+pub fn is_within(path: &Path, module: &str) -> bool {
     let inside = path.strip_prefix(Path::new(ROOT).join("src")).unwrap();
     inside.starts_with(module) || inside == Path::new(module).with_extension("rs")
 }

@@ -29,6 +29,7 @@ mod readable;
 mod recorded;
 mod reducer;
 mod regions;
+mod reworded;
 mod screens;
 mod spoilers;
 mod tasks;
