@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 
 use replab::app::session::{LabSession, TICK};
 use replab_model::cluster::command::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
-use replab_model::cluster::messages::{LabConfig, Msg, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::{LabStage, Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};

@@ -7,8 +7,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::messages::{LabConfig, Msg, Rules, WriterPlan as Wanted};
+use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan as Wanted};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::{Stamp, update};
 use replab_workload::{WriterConfig, Writers, spawn_write_event_forwarder};
 use tokio::sync::{mpsc, watch};

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use replab::app::session::LabSession;
 use replab_model::cluster::command::{Command, CommandOrigin};
-use replab_model::cluster::messages::{LabConfig, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::{Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_runtime::process::{ProcessRuntime, Programs};

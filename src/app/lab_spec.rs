@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::messages::{LabConfig, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::Script;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, Scenario};

@@ -179,7 +179,7 @@ impl Replay {
             interactive: given.interactive,
             limits_learner_sql: given.limits_learner_sql,
             is_student_copy: given.is_student_copy,
-            asks_before_rebuild: given.asks_before_rebuild,
+            flags: given.flags,
             drill: given.drill,
             hand_in: given.hand_in,
             ..Script::new(&given.name, &given.title, &given.summary, given.steps)

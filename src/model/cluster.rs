@@ -16,6 +16,7 @@ pub mod patroni;
 pub mod primaries;
 pub mod replication;
 pub mod restore;
+pub mod rules;
 pub mod state;
 pub mod symptom;
 pub(crate) mod wording;

@@ -3,9 +3,10 @@
 use keyframes::RecordingSource as _;
 use proptest::prelude::*;
 use replab_model::cluster::command::{Command, CommandOrigin, LabCommand};
-use replab_model::cluster::messages::{LabConfig, OpOutcome, OpOutput, Platform, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{Lab, NodeName, OpId, update};
 

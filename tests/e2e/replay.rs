@@ -4,8 +4,9 @@
 use std::process::{Command, Output, Stdio};
 
 use replab_model::Stamp;
-use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::StepKind;
 use replab_model::vocabulary::ids::OpId;
 use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};

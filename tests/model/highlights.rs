@@ -3,8 +3,9 @@
 use insta::assert_snapshot;
 use replab_model::Lab;
 use replab_model::cluster::journal::{Actor, EntryKind, Journal, Tone};
-use replab_model::cluster::messages::{LabConfig, Msg, Playback, Rules, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};

@@ -10,6 +10,7 @@ mod repair_tests;
 mod resuming;
 mod sql_answers;
 mod texts;
+mod versions;
 mod your_turn;
 
 use replab_model::cluster::command::CommandOrigin;

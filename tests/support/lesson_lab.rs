@@ -1,10 +1,11 @@
 //! A lesson in a lab without servers.
 
 use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, Rules, WriterPlan};
+use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::{Experiment, QueryRun, Script};
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{NodeName, Stamp, update};

@@ -7,11 +7,12 @@ use std::cell::RefCell;
 
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::{EntryKind, Journal};
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, Rules, WriterPlan};
+use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::rules::Rules;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Group, Lsn, NodeName, Stamp, update};
 

@@ -20,6 +20,7 @@ use crate::cluster::primaries::schema_change::SchemaChange;
 use crate::cluster::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::ResolvedSubscription;
 use crate::cluster::restore::RestoreOutput;
+use crate::cluster::rules::Rules;
 use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::ledger::{Ack, IdRange, WriteIds};
@@ -51,27 +52,9 @@ pub struct LabConfig {
     pub writer: WriterPlan,
     /// The writer stops when the disk of the nodes' data has fewer free bytes; 0 turns that off.
     pub disk_floor: u64,
-    #[serde(default = "Rules::of_older_recordings")]
+    /// The version as it is recorded. `Rules::of` also recognises the versions from before this field.
+    #[serde(default = "Rules::when_missing")]
     pub rules: Rules,
-}
-
-/// The rules by which a lab accepts commands and ends steps. A recording is replayed by the rules that it was made
-/// with, because its later messages depend on those decisions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Rules {
-    /// An unknown value restarts a step's `during`, and `switchover` is refused while the archiver is stalled. Half a
-    /// record counts as a stall, and the upstream's `wal_receiver_status_interval` decides when a standby is silent.
-    V1,
-    /// A drill doesn't wait for its fault to show.
-    V2,
-    #[default]
-    V3,
-}
-
-impl Rules {
-    fn of_older_recordings() -> Self {
-        Self::V1
-    }
 }
 
 /// What the writer should do.

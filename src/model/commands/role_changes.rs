@@ -1,8 +1,8 @@
 //! Commands that change roles consult the findings before they stop anything.
 
 use crate::cluster::journal::{EntryKind, Tone};
-use crate::cluster::messages::Rules;
 use crate::cluster::nodes::inspection::WaitKind;
+use crate::cluster::rules::expects_inspections;
 use crate::cluster::symptom::Symptom;
 use crate::commands::handler::ValidationResult;
 use crate::diagnosis::findings::{Cause, Finding};
@@ -13,7 +13,7 @@ const LONG_SILENCE_MS: u64 = 5_000;
 
 /// Repeats the refusal of a switchover in an older recording. Today the switchover waits for the archiver instead.
 pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> ValidationResult {
-    if model.shared.rules != Rules::V1 {
+    if model.shared.rules.switchover_waits_for_archiver() {
         return Ok(());
     }
 
@@ -30,8 +30,7 @@ pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> Vali
 
 /// Fails if the primary couldn't serve the copy or the rewind of a node, which would then be stopped for nothing.
 pub(super) fn require_usable_source<'a>(model: Model<'a>, primary: &'a Node) -> ValidationResult {
-    // Released versions didn't refuse this, and their recordings must replay as they were made.
-    if !primary.was_ever_inspected() {
+    if !expects_inspections(primary) {
         return Ok(());
     }
 

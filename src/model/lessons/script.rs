@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, CompareCommand};
 use crate::cluster::nodes::topology::Topology;
+use crate::cluster::rules::LessonFlags;
 use crate::cluster::work::comparison::ComparisonSubject;
 use crate::lessons::condition::Condition;
 use crate::vocabulary::text::toml_file_stem;
@@ -165,14 +166,8 @@ pub struct Script {
     /// The learner's progress in the current step.
     #[serde(default, skip_serializing_if = "is_default")]
     pub goal: GoalProgress,
-    /// Whether steps and goals are recognised by their effect. False in older recordings, which must replay as they
-    /// were played.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub by_effect: bool,
-    /// Whether a step that fails after the learner has acted waits for their decision. False in older recordings, where
-    /// the lab rebuilt the cluster at once.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub asks_before_rebuild: bool,
+    #[serde(flatten)]
+    pub flags: LessonFlags,
     /// The variant that was drawn, if the lesson is a drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
@@ -271,8 +266,7 @@ impl Script {
             title: title.to_owned(),
             summary: summary.to_owned(),
             steps,
-            by_effect: true,
-            asks_before_rebuild: true,
+            flags: LessonFlags::CURRENT,
             ..Self::default()
         }
     }

@@ -227,14 +227,6 @@ fn turn_is_done_when_the_cluster_reaches_its_state() {
 }
 
 #[test]
-fn older_recordings_recognise_only_commands() {
-    let mut lab = Lab::live(&turn("do = \"kill s1\""), true);
-    lab.model.shared.script.as_mut().unwrap().by_effect = false;
-    lab.set_state("s1", NodeState::Exited(None));
-    assert!(lab.is_yours());
-}
-
-#[test]
 fn turn_with_a_target_state_waits_for_it() {
     let text = turn("do = [\"clients 2\", \"clients 3\"]\ndone = { sql = \"SHOW x\", on = \"p\", value = \"on\" }");
     let mut lab = Lab::live(&text, true);

@@ -1,10 +1,13 @@
 //! Symptoms that no error announces: when each begins to count, and what a warning changes.
 
 use insta::assert_snapshot;
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::archive::archiver::ArchiverSample;
 use replab_model::cluster::command::WhyCommand;
-use replab_model::cluster::messages::Rules;
 use replab_model::cluster::nodes::inspection::{Inspection, Session, Wait, WaitKind, XminHolder};
 use replab_model::cluster::nodes::sample::{LockWait, SlotRow, WaitingCommit};
+use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
+use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_report::Report;
 use replab_ui::windows::why::WhyWindow;
@@ -274,10 +277,7 @@ fn switchover_warns_of_a_standby_that_is_far_behind() {
     assert_snapshot!(journals());
 }
 
-#[test]
-fn rejoin_stops_nothing_while_the_primary_shuts_down() {
-    let mut lab = lab("", ["s1", "s2"]);
-    lab.inspect("p", Inspection::default());
+fn begin_primarys_shutdown(lab: &mut Lab) {
     let refusal = NodeObservation::Unreachable("the database system is shutting down".into());
     lab.msg(Msg::Observed(Observation::Node(name("p"), refusal)));
     lab.observe(
@@ -288,8 +288,22 @@ fn rejoin_stops_nothing_while_the_primary_shuts_down() {
         },
     );
     lab.settle();
-
     assert_eq!(lab.findings("p"), ["stopping: unknown"]);
+}
+
+#[test]
+fn recording_without_inspections_accepts_a_rejoin_while_the_primary_shuts_down() {
+    let mut lab = lab("", ["s1", "s2"]);
+    begin_primarys_shutdown(&mut lab);
+    lab.command("rejoin s1");
+    assert_eq!(lab.model.shared.ops.len(), 1, "{}", lab.last_message());
+}
+
+#[test]
+fn rejoin_stops_nothing_while_the_primary_shuts_down() {
+    let mut lab = lab("", ["s1", "s2"]);
+    lab.inspect("p", Inspection::default());
+    begin_primarys_shutdown(&mut lab);
     assert!(lab.command("rejoin s1").is_empty());
     assert_eq!(lab.last_kind(), refusal_of("rejoin s1"));
     assert_snapshot!(journals());
@@ -331,8 +345,15 @@ fn remote_apply_is_blamed_only_if_the_standby_has_flushed_the_commit() {
 
 #[test]
 fn standbys_own_status_interval_decides_when_its_reply_is_overdue() {
-    for (own_ms, upstreams_ms, is_overdue) in [(60_000, 1_000, false), (1_000, 60_000, true)] {
+    for (rules, own_ms, upstreams_ms, is_overdue) in [
+        (Rules::default(), 60_000, 1_000, false),
+        (Rules::default(), 1_000, 60_000, true),
+        (Rules::V2, 1_000, 60_000, true),
+        (Rules::V1, 60_000, 1_000, true),
+        (Rules::V1, 1_000, 60_000, false),
+    ] {
         let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
         let mut standby = following("p", "s1", 100);
         standby.settings.wal_receiver_status_interval_ms = own_ms;
         lab.observe("s1", standby);
@@ -340,15 +361,12 @@ fn standbys_own_status_interval_decides_when_its_reply_is_overdue() {
         upstream.settings.wal_receiver_status_interval_ms = upstreams_ms;
         upstream.senders[0].reply_age_us = Some(20_000_000);
         lab.observe("p", upstream);
-        assert_eq!(lab.findings("s1").len(), usize::from(is_overdue));
+        assert_eq!(lab.findings("s1").len(), usize::from(is_overdue), "{rules:?}");
     }
 }
 
-#[test]
-fn lock_wait_is_forgotten_when_inspections_fail() {
-    let mut lab = lab("", ["s1", "s2"]);
+fn report_lock_wait_and_fail_inspections(lab: &mut Lab) {
     let of_primary = |observation| Msg::Observed(Observation::Node(name("p"), observation));
-    lab.inspect("p", Inspection::default());
     lab.msg(of_primary(NodeObservation::Locked(Some(LockWait {
         waiting: 1,
         table: "public.stock".to_owned(),
@@ -363,7 +381,104 @@ fn lock_wait_is_forgotten_when_inspections_fail() {
     for _ in 0..44 {
         lab.sample_positions(100, 100);
     }
+}
+
+#[test]
+fn lock_wait_is_forgotten_when_inspections_fail() {
+    let mut lab = lab("", ["s1", "s2"]);
+    lab.inspect("p", Inspection::default());
+    report_lock_wait_and_fail_inspections(&mut lab);
     assert_eq!(lab.findings("p"), ["unchecked: inspection-fails"]);
+}
+
+#[test]
+fn lock_wait_is_kept_if_the_node_was_never_inspected() {
+    let mut lab = lab("", ["s1", "s2"]);
+    report_lock_wait_and_fail_inspections(&mut lab);
+    assert!(lab.findings("p").contains(&"lock wait: lock".to_owned()));
+}
+
+#[test]
+fn subscription_is_unchecked_only_if_the_node_was_inspected_before() {
+    let subscription = SampledSubscription {
+        name: "feed".to_owned(),
+        enabled: true,
+        receives: true,
+        ..SampledSubscription::default()
+    };
+    let mut subscriber = healthy_primary();
+    subscriber.setup = Some(Setup {
+        subscriptions: vec![subscription],
+        ..Setup::default()
+    });
+
+    for was_inspected in [false, true] {
+        let mut lab = lab("", ["s1", "s2"]);
+        if was_inspected {
+            lab.inspect("p", Inspection::default());
+        }
+        for _ in 0..60 {
+            lab.wait_ms(500);
+            lab.observe("p", subscriber.clone());
+        }
+        let is_unchecked = lab.findings("p").iter().any(|found| found.starts_with("unchecked:"));
+        assert_eq!(is_unchecked, was_inspected);
+    }
+}
+
+#[test]
+fn partly_received_record_is_a_stall_only_under_older_rules() {
+    let mut at_end_of_page = following("p", "s1", 8_192);
+    at_end_of_page.replayed = Some(Lsn(8_000));
+
+    for (rules, expected) in [
+        (Rules::V1, &["not replaying: unknown"][..]),
+        (Rules::V2, &[]),
+        (Rules::default(), &[]),
+    ] {
+        let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
+        for _ in 0..20 {
+            lab.wait_ms(250);
+            lab.observe("s1", at_end_of_page.clone());
+        }
+        assert_eq!(lab.findings("s1"), expected, "{rules:?}");
+    }
+}
+
+#[test]
+fn hanging_archiver_prevents_a_switchover_only_under_older_rules() {
+    let mut stalled = healthy_primary();
+    stalled.archiver = Some(ArchiverSample {
+        mode: ArchiveMode::On,
+        waiting: 1,
+        ..ArchiverSample::default()
+    });
+    let wait = Wait {
+        pid: 7,
+        process: "archiver".to_owned(),
+        application: String::new(),
+        kind: WaitKind::ArchiveCommand,
+        event: "ArchiveCommand".to_owned(),
+        blocker: None,
+        setting: None,
+    };
+    let inspection = Inspection {
+        waits: vec![wait],
+        ..Inspection::default()
+    };
+
+    for (rules, refusals) in [(Rules::V1, 1), (Rules::V2, 0), (Rules::default(), 0)] {
+        let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
+        for _ in 0..20 {
+            lab.wait_ms(500);
+            lab.observe("p", stalled.clone());
+            lab.inspect("p", inspection.clone());
+        }
+        lab.command("switchover s1");
+        assert_eq!(lab.count(&refusal_of("switchover s1")), refusals, "{rules:?}");
+    }
 }
 
 #[test]
@@ -371,9 +486,10 @@ fn during_pauses_while_a_value_is_unknown() {
     const LESSON: &str = "[[step]]\nexpect = \"role(p) = primary\"\nwithin = \"1s\"\nduring = \"3s\"";
     // After two known seconds the value is unknown for so many samples. The step ends at this sample, with this result.
     for (rules, unknown, end) in [
-        (Rules::V2, 0, (12, true)),
+        (Rules::default(), 0, (12, true)),
+        (Rules::default(), 8, (20, true)),
+        (Rules::default(), 99, (48, false)),
         (Rules::V2, 8, (20, true)),
-        (Rules::V2, 99, (48, false)),
         (Rules::V1, 8, (8, false)),
     ] {
         let mut lab = crate::support::lesson_lab::Lab::live(LESSON, false);

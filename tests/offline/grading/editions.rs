@@ -1,6 +1,7 @@
 //! A hand-in of a built-in lesson is graded by the edition that was played.
 
 use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::rules::Rules;
 use replab_scenario::released;
 
 use super::*;
@@ -73,9 +74,10 @@ fn a_hand_in_in_which_the_lab_rebuilt_unasked_keeps_its_points() {
             { ask = "Which?", choices = ["This", "That"], answer = 1, why = "So." },
         ]"#;
     let mut lab = Lab::of_file(TEXT, true);
-    lab.model.shared.script.as_mut().unwrap().asks_before_rebuild = false;
+    lab.model.shared.rules = Rules::ByEffect;
     if let (_, Msg::Open(config)) = &mut lab.text[0] {
-        config.script.as_mut().unwrap().asks_before_rebuild = false;
+        config.rules = Rules::V1;
+        config.script.as_mut().unwrap().flags = serde_json::from_value(json!({ "by_effect": true })).unwrap();
     }
 
     lab.msg(Msg::ShellOpened);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::archive::segment::SEGMENT_BYTES;
 use crate::cluster::nodes::inspection::{Inspection, Wait};
 use crate::cluster::nodes::sample::{LockWait, Role, Sample, WaitingCommit};
+use crate::cluster::rules::expects_inspections;
 use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
 
 /// The end of the WAL may be in the middle of a record, which nobody can replay or decode until the rest is written. So a
@@ -45,7 +46,7 @@ pub struct Progress {
     /// Whether it has ever been seen with a subscription.
     pub(crate) has_subscribed: bool,
     /// The last inspection, and when it arrived. None in the recordings of released versions.
-    inspection: Option<(Stamp, Inspection)>,
+    pub(in crate::cluster) inspection: Option<(Stamp, Inspection)>,
     previous_inspection: Inspection,
 }
 
@@ -103,8 +104,7 @@ impl Node {
 
     pub(crate) fn lock_wait(&self) -> Option<&LockWait> {
         let (at, lock_wait) = self.progress.lock_wait.as_ref()?;
-        // The oldest recordings have no inspections, and don't repeat a lock wait.
-        (self.is_recent(*at) || !self.was_ever_inspected()).then_some(lock_wait)
+        (self.is_recent(*at) || !expects_inspections(self)).then_some(lock_wait)
     }
 
     pub(crate) fn record_lock_wait(&mut self, now: Stamp, lock_wait: Option<LockWait>) {
@@ -118,10 +118,6 @@ impl Node {
             last,
             previous: &self.progress.previous_inspection,
         })
-    }
-
-    pub(crate) fn was_ever_inspected(&self) -> bool {
-        self.progress.inspection.is_some()
     }
 
     pub(crate) fn record_inspection(&mut self, now: Stamp, mut inspection: Inspection) {

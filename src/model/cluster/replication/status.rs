@@ -1,7 +1,6 @@
 //! How each standby replicates from its upstream. Streaming, last known, disconnected and
 //! unreachable are different things, idle isn't lag, and old values carry their age.
 
-use crate::cluster::messages::Rules;
 use crate::cluster::network::links::DirectionFaults;
 use crate::cluster::nodes::sample::{ReceiverRow, SenderRow};
 use crate::cluster::replication::wal_senders::{SenderMatch, has_name};
@@ -251,7 +250,7 @@ impl Model<'_> {
     /// unless that is 0. A receiver that isn't a standby of the lab is taken to have its upstream's setting.
     pub(crate) fn reply_due_us(self, upstream: &Node, standby: Option<&Node>) -> i64 {
         let sample = match standby {
-            Some(standby) if self.shared.rules != Rules::V1 => standby.sample.as_ref(),
+            Some(standby) if self.shared.rules.uses_standbys_status_interval() => standby.sample.as_ref(),
             _ => upstream.sample.as_ref(),
         };
         match sample.map_or(10_000, |sample| sample.settings.wal_receiver_status_interval_ms) {

@@ -13,6 +13,7 @@ use crate::cluster::nodes::topology::NodePlan;
 use crate::cluster::patroni::Patroni;
 use crate::cluster::primaries::shared_rows::ConflictPolicy;
 use crate::cluster::restore::RecoveryLog;
+use crate::cluster::rules::Rules;
 use crate::cluster::work::client_log::ClientLog;
 use crate::cluster::work::durability_guarantee::RuleCoverage;
 use crate::cluster::work::ledger::Ledger;
@@ -21,8 +22,8 @@ use crate::{Lab, LabStage, ModelMut, Node, Writer};
 /// Sets up the groups and starts bring-up.
 pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.init_groups(config.topology.groups());
+    lab.shared.rules = Rules::of(&config);
     lab.shared.lab = config.lab;
-    lab.shared.rules = config.rules;
     lab.shared.runtime = config.runtime;
     lab.shared.source = config.source;
     lab.shared.read_only = config.read_only;

@@ -115,7 +115,7 @@ pub struct Shared {
     #[serde(default)]
     pub overload_ended_at: Option<Stamp>,
     #[serde(default)]
-    pub rules: crate::cluster::messages::Rules,
+    pub rules: crate::cluster::rules::Rules,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that the user ran: a lesson may run its own right after it.

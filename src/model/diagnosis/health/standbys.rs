@@ -4,7 +4,6 @@ use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::command::{Command, MemberCommand, NodeCommand, ShellLine};
 use crate::cluster::log::known_errors::{self, RESTART_SERVER, Remedy, Shell};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
-use crate::cluster::messages::Rules;
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::replication::status::LinkStatus;
@@ -145,7 +144,7 @@ impl<'a> Model<'a> {
         };
         let may_be_normal =
             node.sample.as_ref()?.may_end_inside_record() || stalled_ms < self.shared.extended(STALLED_REPLAY_MS);
-        if cause == Cause::Unknown && may_be_normal && self.shared.rules != Rules::V1 {
+        if cause == Cause::Unknown && may_be_normal && self.shared.rules.tolerates_normal_replay_stalls() {
             return None;
         }
         Some((Symptom::NotReplaying, cause))

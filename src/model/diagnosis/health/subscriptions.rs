@@ -8,6 +8,7 @@ use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::primaries::subscription_status::describe_forwarding_loop;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use crate::cluster::rules::expects_inspections;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, UNKNOWN, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject, SubscriptionCause};
@@ -139,8 +140,7 @@ impl<'a> Model<'a> {
             Some(problem) => return Some(problem),
             None => match readings {
                 Some(readings) => progress_symptom(readings)?,
-                // The recordings of released versions have no inspections.
-                None if !node.was_ever_inspected() => return None,
+                None if !expects_inspections(node) => return None,
                 None => unchecked("the lab's query of pg_stat_activity is failing or is too slow"),
             },
         };

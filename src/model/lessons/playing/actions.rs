@@ -162,13 +162,13 @@ impl LessonRunner<'_> {
 
         let script = self.script();
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
+        let may_try_again = script.goal.is_learners_attempt || !self.lab.shared.rules.recognises_effects();
         match self.current_step().refused.clone() {
             Some(part) if contains_quotation(&why, &part) => {
                 self.finish_step(true, format!("refused, as expected: {why}"))
             }
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
-            // `by_effect` is false only in older recordings.
-            None if is_learners_turn && (script.goal.is_learners_attempt || !script.by_effect) => {
+            None if is_learners_turn && may_try_again => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
                 self.script_mut().last_error = Some(why);
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))

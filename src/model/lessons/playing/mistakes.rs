@@ -15,7 +15,7 @@ use crate::{Model, Node, NodeName};
 impl LessonRunner<'_> {
     /// Records a new mistake, or follows up the recorded one. Called whenever the lesson has to wait.
     pub(super) fn track_mistakes(&mut self) {
-        if !self.script().is_interactive() || !self.script().by_effect {
+        if !self.script().is_interactive() || !self.lab.shared.rules.recognises_effects() {
             return;
         }
 

@@ -268,12 +268,13 @@ impl LessonRunner<'_> {
     /// run the step again; a second failure stands. Returns whether it does.
     pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
-        let may_be_learners_fault = script.by_effect && script.learner_acted && script.is_interactive();
+        let rules = self.lab.shared.rules;
+        let may_be_learners_fault = rules.recognises_effects() && script.learner_acted && script.is_interactive();
         if !may_be_learners_fault || script.showing_solution || script.has_given_up {
             return false;
         }
 
-        if !script.asks_before_rebuild {
+        if !rules.asks_before_rebuild() {
             self.rebuild_and_retry(why);
         } else if script.mistake.is_none() {
             self.record_mistake(MistakeKind::StepFailed(why.to_owned()));

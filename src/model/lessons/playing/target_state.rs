@@ -12,7 +12,7 @@ impl LessonRunner<'_> {
     /// the step's text would never be seen.
     pub(super) fn finish_if_target_is_reached(&mut self) -> bool {
         let since = self.step_started_at();
-        if !self.script().by_effect || !self.script().is_learners_turn() {
+        if !self.lab.shared.rules.recognises_effects() || !self.script().is_learners_turn() {
             return false;
         }
 

@@ -1,7 +1,7 @@
 //! The start of a task: a drill waits for its fault to show, and a test saves what it will compare with.
 
 use crate::cluster::journal::Tone;
-use crate::cluster::messages::{Effect, Rules};
+use crate::cluster::messages::Effect;
 use crate::commands::checks::is_streaming;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::debrief::Observation;
@@ -15,7 +15,7 @@ const HEALTHY_LAG_BYTES: u64 = 1 << 20;
 
 impl LessonRunner<'_> {
     pub(super) fn poll_task_step(&mut self) -> bool {
-        if self.script().is_fast_forwarding() || self.lab.shared.rules < Rules::V3 {
+        if self.script().is_fast_forwarding() || !self.lab.shared.rules.prepares_tasks() {
             return self.finish_step(true, String::new());
         }
 

@@ -22,9 +22,9 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     }
 
     let names = runner.lab.groups.iter().flat_map(Group::node_names);
-    // Older recordings compared SQL word by word.
+    let rules = runner.lab.shared.rules;
     let is_wanted = |wanted: &Command| {
-        wanted.is_equivalent(command, names) && (script.by_effect || sql_words(wanted) == sql_words(command))
+        wanted.is_equivalent(command, names) && (rules.normalises_sql() || sql_words(wanted) == sql_words(command))
     };
     let is_watch = |command: &Command| command.facts().changes_watch;
 

@@ -22,7 +22,7 @@ impl Script {
     pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
         let command = self.expected_command()?;
         let is_recognised = command.has_observable_effect() || self.current_step()?.has_target_state();
-        if self.by_effect && is_recognised {
+        if model.shared.rules.recognises_effects() && is_recognised {
             command.by_hand(model)
         } else {
             None

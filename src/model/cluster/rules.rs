@@ -1,0 +1,149 @@
+//! The versions of the lab's behaviour. This is the only module that tells old recordings from new ones.
+//!
+//! A recording holds the messages that a lab received, but not what the lab decided. A replay makes those decisions
+//! again, and they must come out the same, because later messages depend on them. For example, a `Msg::Done` names its
+//! operation by number. If a replay accepted a `switchover` that the recorded lab had refused, every later result would
+//! go to the wrong operation. A hand-in is graded by replaying it, so a student's points depend on this too.
+//!
+//! [`Rules`] lists the versions. A live lab uses the newest one. `Rules::of` reads the version from a lab's first
+//! message, and `Shared::rules` keeps it from then on. Other modules never compare versions. They ask about one
+//! behaviour, as in `rules.asks_before_rebuild()`.
+//!
+//! | written by | its first message has | version |
+//! |---|---|---|
+//! | 516ff45, 07995cf, c484044b | a lesson without [`LessonFlags`] | `ByCommand` |
+//! | 015e2af0, 7f14deec | a lesson with `by_effect` | `ByEffect` |
+//! | e77a63f5 | a lesson with `asks_before_rebuild` too | `V1` |
+//! | any of these | no lesson | `V1`, since the earlier versions differ only in lessons |
+//! | 901b8b00 and later | `rules` | the one that it names |
+//!
+//! One difference doesn't show in a sandbox's first message: labs have inspected their nodes only since e77a63f5.
+//! `expects_inspections` therefore decides that for each node, from the messages so far.
+//!
+//! # Adding a version
+//!
+//! A change needs a new version if the same messages would lead to other decisions: which commands are accepted or
+//! started, when a step ends, or which points it earns. That includes the findings that conditions and refusals read.
+//! New wording needs no version, and neither does the reaction to a message that old recordings can't contain.
+//!
+//! 1. Add a variant at the end of [`Rules`], and move `#[default]` to it. Recordings contain the variants' names, so
+//!    never rename or remove one.
+//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V4`, for example. Say in its
+//!    comment what the lab did before.
+//! 3. Branch on that method, and keep the old code in the other branch.
+//! 4. Add a test that sends the same messages under the previous version and under today's, and asserts both outcomes.
+//!    `tests/model/lesson/versions.rs` has examples. The stored recordings only exercise the old branch.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Node;
+use crate::cluster::messages::LabConfig;
+
+/// The rules by which a lab accepts commands and ends steps, from the oldest to today's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Rules {
+    ByCommand,
+    ByEffect,
+    V1,
+    V2,
+    #[default]
+    V3,
+}
+
+impl Rules {
+    /// The version of the lab that begins with this message.
+    pub(crate) fn of(config: &LabConfig) -> Self {
+        let (Self::V1, Some(script)) = (config.rules, &config.script) else {
+            return config.rules;
+        };
+
+        // Hand-ins are newer than `ByCommand`, so removing a flag from one doesn't make its goals easier.
+        if !script.flags.by_effect && script.hand_in.is_none() {
+            Self::ByCommand
+        } else if script.flags.asks_before_rebuild {
+            Self::V1
+        } else {
+            Self::ByEffect
+        }
+    }
+
+    /// The newest version that a first message without `rules` can have.
+    pub(super) fn when_missing() -> Self {
+        Self::V1
+    }
+
+    /// Whether a lesson follows what the learner does to the cluster, by any means. Before, it saw only lab commands,
+    /// so it noticed no mistakes, and never blamed the learner when one of its own steps failed.
+    pub(crate) fn recognises_effects(self) -> bool {
+        self >= Self::ByEffect
+    }
+
+    /// Whether the learner's SQL may differ from the step's in case and spacing. Before, it was compared word by word.
+    pub(crate) fn normalises_sql(self) -> bool {
+        self >= Self::ByEffect
+    }
+
+    /// Whether a goal needs a new `verify` or `diff` after a promotion or a rejoin. Before, any reading counted.
+    pub(crate) fn ignores_outdated_readings(self) -> bool {
+        self >= Self::ByEffect
+    }
+
+    /// Whether a step that fails after the learner has acted waits for their decision. Before, the lab rebuilt the
+    /// cluster at once.
+    pub(crate) fn asks_before_rebuild(self) -> bool {
+        self >= Self::V1
+    }
+
+    /// Whether an unknown value pauses a step's `during`. Before, it counted as unmet.
+    pub(crate) fn pauses_for_unknown_values(self) -> bool {
+        self >= Self::V2
+    }
+
+    /// Whether a switchover waits for a hanging archiver. Before, it was refused.
+    pub(crate) fn switchover_waits_for_archiver(self) -> bool {
+        self >= Self::V2
+    }
+
+    /// Whether replay may stand still at a partly received record, or during an overload. Before, that was a problem.
+    pub(crate) fn tolerates_normal_replay_stalls(self) -> bool {
+        self >= Self::V2
+    }
+
+    /// Whether a standby's own `wal_receiver_status_interval` decides when it is silent. Before, its upstream's did.
+    pub(crate) fn uses_standbys_status_interval(self) -> bool {
+        self >= Self::V2
+    }
+
+    /// Whether a task waits for its drill's fault to show, and for its test's baseline. Before, it began at once.
+    pub(crate) fn prepares_tasks(self) -> bool {
+        self >= Self::V3
+    }
+}
+
+/// Whether the checks that were introduced with inspections apply to this node. In a live lab they apply from the
+/// node's first inspection on, and in a recording without inspections they never do:
+///
+/// - A lock wait expires unless it is reported again.
+/// - A subscription without a recent inspection is reported as unchecked.
+/// - `rejoin` is refused while the primary is stopping or silent.
+pub(crate) fn expects_inspections(node: &Node) -> bool {
+    node.progress.inspection.is_some()
+}
+
+/// How a lesson showed its version before the first message had `rules`. New recordings still have these flags,
+/// because the released programs read them. Don't add any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LessonFlags {
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_effect: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    asks_before_rebuild: bool,
+}
+
+impl LessonFlags {
+    pub(crate) const CURRENT: Self = Self {
+        by_effect: true,
+        asks_before_rebuild: true,
+    };
+}
