@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
 const NOWHERE: [(&str, &str); 2] = [("DOCKER_HOST", "unix:///nowhere"), ("PATH", "")];
@@ -58,12 +59,12 @@ fn clock(screen: &str) -> Option<u64> {
 fn shipped_recording_is_interactive_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay", "07"], (120, 40));
-    terminal.until_text("▶ replay");
+    terminal.until_text(phrases::REPLAY_PLAYING);
 
     // Past the first mark, which is the chapter: marks within one second look the same here.
     terminal.until("the clock to advance", |s| (clock(s)? >= 4).then_some(()));
     terminal.keys(" ");
-    terminal.until_text("■ replay");
+    terminal.until_text(phrases::REPLAY_PAUSED);
 
     // An action later, and an event later.
     let before = terminal.until("a clock", clock);
@@ -74,7 +75,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.keys(".");
     terminal.keys("\x1b[H");
     terminal.until("the beginning", |s| clock(s).filter(|at| *at == 0));
-    terminal.until_text("■ replay");
+    terminal.until_text(phrases::REPLAY_PAUSED);
 
     // Different keys at once would be taken for pasted text: each is seen before the next.
     for speed in ["×2", "×4", "×8"] {
@@ -88,13 +89,13 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.until("four times as fast", |s| (clock(s)? >= 10).then_some(()));
     for fault in ["k", "f", "x"] {
         terminal.keys(fault);
-        terminal.until_text("a recording can't be changed");
+        terminal.until_text(phrases::RECORDING_IS_READ_ONLY);
         terminal.keys("\x1b[B");
-        terminal.until_no("a recording can't be changed");
+        terminal.until_no(phrases::RECORDING_IS_READ_ONLY);
     }
 
     terminal.keys("\x1b[F");
-    terminal.until_text("■ replay");
+    terminal.until_text(phrases::REPLAY_PAUSED);
     terminal.until_text("Finished: ");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
@@ -108,7 +109,7 @@ fn shipped_recordings_are_offered_when_none_are_saved() {
     terminal.until_text("these are built in");
     terminal.until_text("Split brain");
     terminal.keys("\x1b[B\r");
-    terminal.until_text("▶ replay");
+    terminal.until_text(phrases::REPLAY_PLAYING);
     terminal.until_text("Data loss in a failover: async and sync");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
