@@ -32,6 +32,8 @@ mod pgserver;
 mod phrases;
 mod reactions;
 mod readers;
+#[path = "../tests/support/recordings.rs"]
+mod recordings;
 mod relay;
 mod restore;
 mod scrub;

@@ -1,8 +1,6 @@
 //! Tests of the program that need no server: grading, pages, released names and refusals.
 //! `cargo test --test offline NAME`.
 
-#[path = "../support/recordings.rs"]
-mod recordings;
 #[path = "../support/model.rs"]
 mod support;
 

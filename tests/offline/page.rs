@@ -127,7 +127,7 @@ fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
         let text = serde_json::to_string(&msg).unwrap().replace(from, to);
         (at, serde_json::from_str(&text).unwrap())
     });
-    crate::recordings::encode(&header, &edited.collect::<Vec<_>>())
+    crate::support::recordings::encode(&header, &edited.collect::<Vec<_>>())
 }
 
 #[test]

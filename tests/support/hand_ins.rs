@@ -3,7 +3,7 @@
 use replab_model::Stamp;
 use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::HandIn;
-use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
+use replab_recording::{FORMAT, Header};
 
 /// The file that `play --hand-in` writes for these messages. `lab` tells one run from another; `started` is in
 /// RFC 3339.
@@ -14,26 +14,13 @@ pub fn encode_hand_in(hand_in: &HandIn, lab: &str, started: &str, messages: &[(S
         started: started.into(),
         ..Header::default()
     };
-    let mut file = encode_header(&header);
-    let mut chain = ChainLink::after_header(&file);
-    let mut chunk = RecordingChunk::default();
 
-    for (number, (at, msg)) in messages.iter().enumerate() {
-        let mut msg = msg.clone();
-        if let Msg::Open(config) = &mut msg {
+    let mut messages = messages.to_vec();
+    for (_, msg) in &mut messages {
+        if let Msg::Open(config) = msg {
             config.lab = lab.into();
             config.script.as_mut().expect("a lesson").hand_in = Some(hand_in.clone());
         }
-
-        if chunk.push_and_check_full(*at, &msg).expect("plain data") || number + 1 == messages.len() {
-            let (_, bytes) = chunk
-                .take_compressed(file.len() as u64, &chain)
-                .expect("it has a message");
-            chain.advance_past(&bytes);
-            file.extend(bytes);
-        }
     }
-
-    file.extend(chain.encode_end_of_recording());
-    file
+    super::recordings::encode(&header, &messages)
 }

@@ -8,5 +8,6 @@ pub mod journal;
 pub mod lesson_lab;
 pub mod models;
 pub mod mutate;
+pub mod recordings;
 pub mod screen;
 pub mod simulated;
