@@ -2,7 +2,7 @@
 //! actions. `tests/recordings` has one per lesson, `assets/recordings` those shipped with the program.
 //!
 //! A lesson whose actions have changed is recorded again by the extended suite: `REPLAB_BLESS=1 cargo test --test
-//! postgres -- --extended lesson/docker-18/NAME`.
+//! postgres -- --extended --all-combinations lesson/docker-18/NAME`.
 
 use std::fmt::Write as _;
 use std::fs;
