@@ -61,7 +61,7 @@ fn lesson_in_containers_reports_its_rejoin() {
     }
 }
 
-#[lab_test]
+#[lab_test(short)]
 fn lesson_as_processes_reports_its_timelines() {
     if Backend::Process.is_available() {
         assert!(play("23", Backend::Process).timelines.len() > 1);

@@ -18,7 +18,7 @@ everywhere! { WriterPlan::default();
     a_standby_built_from_nothing_is_like_any_other [as_processes: Quick, in_docker_18: Extended];
     a_subscription_between_two_servers_is_followed [as_processes: Quick, in_docker_18: Extended];
     host_lines_apply_to_a_standby_that_had_no_shell [as_processes: Quick, in_docker_18: Extended];
-    short_chaos [as_processes: Quick];
+    short_chaos [as_processes: Short];
     sql_promotion_repointing_and_rule_are_followed;
     long_chaos_2 [as_processes: Nightly, in_docker_18: Extended];
     long_chaos_3 [as_processes: Nightly];

@@ -120,7 +120,7 @@ fn standbys_are_built_and_survive_a_failover() {
     tell_here(FAILOVER);
 }
 
-#[lab_test]
+#[lab_test(short)]
 fn a_table_is_replicated_and_repaired() {
     tell_here(SUBSCRIPTION);
 }

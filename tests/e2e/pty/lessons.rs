@@ -211,19 +211,22 @@ fn lesson_text_is_fully_visible_at_80x24() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test(extended)]
+#[lab_test(extended, without_docker)]
 fn learner_performs_the_actions() {
-    for lesson in ["01", "08", "21", "28"] {
-        check_lesson(Backend::Process, SMALL, lesson, true);
-    }
+    check_lesson(Backend::Process, SMALL, "08", true);
 }
 
-#[lab_test(extended)]
+#[lab_test(extended, without_docker)]
 fn space_alone_plays_a_lesson() {
+    check_lesson(Backend::Process, LARGE, "01", false);
+}
+
+#[lab_test(nightly, without_docker)]
+fn more_lessons_play_with_keys_and_with_space_alone() {
     for lesson in ["01", "08", "21", "28"] {
+        check_lesson(Backend::Process, SMALL, lesson, true);
         check_lesson(Backend::Process, SMALL, lesson, false);
     }
-    check_lesson(Backend::Process, LARGE, "01", false);
 }
 
 #[lab_test(extended)]

@@ -175,7 +175,7 @@ macro_rules! cases {
 }
 
 cases! {
-    apply_delay [as_processes: Quick]: (STALE_REPLICA, "apply-delay"), ("s1", "RecoveryApplyDelay");
+    apply_delay [as_processes: Short]: (STALE_REPLICA, "apply-delay"), ("s1", "RecoveryApplyDelay");
     slot_missing: (STALE_REPLICA, "slot-missing"), ("s1", "\"standby_1\" does not exist");
     hba_no_entry: (STALE_REPLICA, "hba-no-entry"), ("s1", "no pg_hba.conf entry");
     wrong_password: (STALE_REPLICA, "wrong-password"), ("s1", "password authentication failed");
