@@ -1,12 +1,13 @@
 //! The steps of `.github/workflows` that can be tried without GitHub.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
 use replab_model::cluster::messages::Msg;
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::{Lab, update};
 use replab_recording::{messages, read_header};
 use replab_report::Report;
@@ -24,6 +25,7 @@ fn recordings_for_the_manual_get_todays_texts() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("recordings");
     fs::create_dir_all(&dir).unwrap();
 
+    let mut outdated = Vec::new();
     for (lesson, _) in SHIPPED {
         let file = format!("{lesson}.replab");
         let recording = fs::read(format!("{ROOT}/tests/recordings/{file}")).unwrap();
@@ -33,14 +35,15 @@ fn recordings_for_the_manual_get_todays_texts() {
 
         let (copy, end) = with_texts_of(&today, &recording);
         let played = end.shared.lesson().unwrap();
-        assert!(played.steps == today.steps, "{lesson} has kept its old texts");
-        assert!(
-            played.is_over() && Report::from_lab(&end).is_success(),
-            "{lesson} doesn't replay with today's steps: record it again"
-        );
+        let kinds = |script: &Script| -> Vec<_> { script.steps.iter().map(|step| step.kind.clone()).collect() };
+        assert!(kinds(played) == kinds(&today), "{lesson} has kept its old texts");
+        if !played.is_over() || !Report::from_lab(&end).is_success() {
+            outdated.push((lesson, played.results.iter().find(|result| !result.ok).cloned()));
+        }
         fs::write(dir.join(file), copy).unwrap();
     }
 
+    assert!(outdated.is_empty(), "record these lessons again: {outdated:#?}");
     assert_workflow_writes_pages_without_servers();
 }
 
@@ -56,7 +59,22 @@ fn with_texts_of(today: &Script, recording: &[u8]) -> (Vec<u8>, Lab) {
     let script = config.script.as_mut().unwrap();
     script.title.clone_from(&today.title);
     script.summary.clone_from(&today.summary);
-    script.steps.clone_from(&today.steps);
+    let recorded_steps = std::mem::replace(&mut script.steps, today.steps.clone());
+
+    // Texts may have been added or removed, and the recording only has answers to the queries that were asked then.
+    let new_positions: BTreeMap<_, _> = fixed_steps(&recorded_steps).zip(fixed_steps(&today.steps)).collect();
+    for (&old, &new) in &new_positions {
+        script.steps[new].done.clone_from(&recorded_steps[old].done);
+        script.steps[new].queries.clone_from(&recorded_steps[old].queries);
+        script.steps[new]
+            .experiments
+            .clone_from(&recorded_steps[old].experiments);
+    }
+    for (_, msg) in &mut messages {
+        if let Msg::Queried(run, _) | Msg::Tested(run, _) = msg {
+            run.step = new_positions[&run.step];
+        }
+    }
     let copy = recordings::encode(&header, &messages);
 
     let mut lab = Lab::default();
@@ -64,6 +82,11 @@ fn with_texts_of(today: &Script, recording: &[u8]) -> (Vec<u8>, Lab) {
         update(&mut lab, at, msg);
     }
     (copy, lab)
+}
+
+/// The positions of the actions and tasks. `tests/model/recorded.rs` asks for a new recording when those change.
+fn fixed_steps(steps: &[Step]) -> impl Iterator<Item = usize> {
+    (0..steps.len()).filter(|&at| !steps[at].is_text() || matches!(steps[at].kind, StepKind::Task(_)))
 }
 
 fn assert_workflow_writes_pages_without_servers() {
