@@ -231,7 +231,7 @@ fn open_pages_from_the_index(numbers: &[&str]) {
     }
 }
 
-#[lab_test(short)]
+#[lab_test(extended)]
 fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -156,7 +156,7 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
 }
 
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
-#[lab_test(short)]
+#[lab_test(extended)]
 fn ejected_cluster_archives_and_restores() {
     if !Backend::Docker(18).is_available() || !has_compose() {
         return;

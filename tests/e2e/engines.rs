@@ -78,7 +78,7 @@ done"#
 }
 
 /// An interactive lab on a remote engine over ssh leaves nothing behind.
-#[lab_test(short)]
+#[lab_test(extended)]
 fn remote_lab_is_interactive() {
     let Some(_) = run("docker-28-ssh", "true") else { return };
     let env = TestEnv::prepared(Backend::Docker(18));
@@ -149,7 +149,7 @@ fn rootless_podman_5_needs_no_freezer() {
 
 /// The present Docker Compose, as a plugin of Docker has it, takes the files of `eject`; the old one does in
 /// `tests/e2e/eject.rs`.
-#[lab_test(extended)]
+#[lab_test(short)]
 fn compose_2_runs_ejected_cluster() {
     let script = r#"set -e
 compose=$(find "$REPLAB_ENGINES/sid/usr" -path '*cli-plugins/docker-compose')

@@ -496,7 +496,7 @@ fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + 
 
 const ALL_TRIALS: [&str; 4] = ["crash", "disconnect", "disconnect", "restart"];
 
-#[lab_test(short)]
+#[lab_test(extended)]
 fn verdicts_of_generated_programs_match_plain_sql() {
     assert_verdicts_match_sql(Backend::Process, 1..4, &["disconnect"]);
 }

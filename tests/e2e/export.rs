@@ -238,7 +238,7 @@ fn default_output_is_next_to_the_recording_and_never_overwritten() {
 }
 
 /// A recorded session becomes a passing scenario, and neither the recording nor its report contains a password.
-#[lab_test(multi_thread)]
+#[lab_test(short, multi_thread)]
 async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");

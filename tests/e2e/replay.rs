@@ -84,7 +84,7 @@ fn replay(env: &TestEnv, words: &[&str]) -> Output {
 
 /// Without a terminal and without arguments the first lesson plays. Its recording prints the same where nothing is
 /// installed.
-#[lab_test]
+#[lab_test(short)]
 fn lesson_01_autoplays_and_replays_without_a_runtime() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -177,7 +177,7 @@ fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {
 }
 
 /// Learners type `rm -r $PGDATA`. Split at its space, the path would name the directory `my`.
-#[lab_test(short)]
+#[lab_test(extended)]
 fn paths_in_a_shell_are_safe_without_quotes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -74,7 +74,7 @@ fn output(command: &mut Command) -> (i32, String, String) {
     (output.status.code().unwrap(), out, err)
 }
 
-#[lab_test]
+#[lab_test(short)]
 fn test_suite_gets_a_plain_server_with_a_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

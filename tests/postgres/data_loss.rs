@@ -29,7 +29,7 @@ everywhere! { flat_out();
     missing_guaranteed_write_fails_the_verdict [as_processes: Quick];
     loss_from_a_cut [as_processes: Short];
     loss_from_a_kill_alone;
-    loss_from_a_frozen_standby [as_processes: Short];
+    loss_from_a_frozen_standby;
     waits_that_were_cancelled_are_lost;
     an_emptied_rule_loses [as_processes: Short];
     a_crash_alone_loses_what_was_not_flushed [as_processes: Short];

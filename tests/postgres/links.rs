@@ -51,7 +51,7 @@ with_sidecar! {
     faults_outlast_restarts_and_new_links [Extended];
     reused_address_is_not_mistaken_for_a_stopped_node [Extended];
     client_link_faults [Extended];
-    traffic_is_counted [Short];
+    traffic_is_counted [Extended];
 }
 
 /// Long enough for a row that can come to have come many times over.

@@ -37,7 +37,7 @@ async fn stop_a_checkpoint(harness: &mut Harness) -> Pid {
     }
 }
 
-#[lab_test(multi_thread)]
+#[lab_test(short, multi_thread)]
 async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     let writer = WriterPlan::default();
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), writer).await else {

@@ -159,7 +159,7 @@ async fn rejoined_standby_leaves_no_slot_behind() {
 }
 
 /// The lab's own slots follow a handover; those of other programs stay where they are, and that is reported.
-#[lab_test(multi_thread)]
+#[lab_test(short, multi_thread)]
 async fn external_slots_stay_and_are_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {

@@ -27,7 +27,7 @@ const OTHER_VERSIONS: [Backend; 2] = [Backend::Docker(17), Backend::Docker(19)];
 /// The exceptions to [`usual_tier`]. The repeats have statistics, conflicts and WAL, which depend on the version.
 fn declared_tiers(backend: Backend) -> LessonTiers {
     match backend {
-        Backend::Process => &[(32, Short), (51, Short), (53, Short)],
+        Backend::Process => &[(32, Short), (53, Short)],
         DOCKER => &[(5, Extended), (27, Short), (34, Extended)],
         Backend::Docker(_) => &[(22, Extended), (28, Extended), (34, Extended)],
         Backend::Patroni(setup) if setup.major.is_some() => &[(64, Extended)],

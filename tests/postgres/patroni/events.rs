@@ -25,7 +25,7 @@ on_both_versions! {
     killed_postgres_is_restarted_in_place: 1,
     frozen_postgres_is_replaced: 1,
     switchover_loses_nothing [Short]: 1,
-    leader_that_is_cut_from_etcd_demotes_itself_first [Short]: 1,
+    leader_that_is_cut_from_etcd_demotes_itself_first: 1,
     frozen_etcd_makes_the_cluster_read_only: 1,
     etcd_needs_two_of_three_members: 3,
     election_in_etcd_demotes_no_primary: 3,
