@@ -108,6 +108,23 @@ fn eject(dir: &Path, image: &str, words: &[&str]) {
     assert_eq!(passwords.mode() & 0o777, 0o600);
 }
 
+#[lab_test]
+fn settings_and_the_rule_reach_the_ejected_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = dir.path().join("cluster");
+    eject(
+        &cluster,
+        "postgres:18",
+        &["--sync", "any 1 (s1, s2)", "--set", "work_mem=7MB"],
+    );
+
+    for pattern in ["work_mem.*7MB", "synchronous_standby_names.*ANY 1"] {
+        let mut grep = Command::new("grep");
+        grep.args(["--recursive", "--exclude=README.md", pattern]).arg(&cluster);
+        assert!(grep.status().unwrap().success(), "{pattern}");
+    }
+}
+
 /// Whether Docker Compose is here; if not, the test is skipped.
 fn has_compose() -> bool {
     let answers = |program: &str, words: &[&str]| {

@@ -38,7 +38,7 @@ everywhere! { steady();
     nodes_come_and_go [as_processes: Quick, in_docker_18: Short];
     links_and_faults [as_processes: Quick, in_docker_18: Short];
     lag_matches_a_row_probe [as_processes: Quick];
-    reset_restores_the_initial_state [as_processes: Short, in_docker_18: Extended];
+    reset_restores_the_initial_state [as_processes: Short, in_docker_18: Short];
 }
 
 fn acked(m: Model) -> u64 {
@@ -430,6 +430,7 @@ async fn many_faults_at_once(harness: &mut Harness) {
 }
 
 async fn reset_restores_the_initial_state(mut harness: Harness) {
+    harness.command("shell p touch $ARCHIVE/old $BACKUPS/old").await;
     let old = harness.psql("p", "SELECT pg_postmaster_start_time()").await;
     for command in [
         "add s3",
@@ -478,6 +479,9 @@ async fn reset_restores_the_initial_state(mut harness: Harness) {
     assert_eq!(harness.model().verification.clone().unwrap().verdict.word(), "sound");
 
     harness.command("reset").await;
+    harness
+        .command("shell p test ! -e $ARCHIVE/old && test ! -e $BACKUPS/old")
+        .await;
     harness.close().await;
 }
 

@@ -114,6 +114,7 @@ async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness) {
     assert_eq!(harness.psql("r", "SELECT count(*) FROM public.orders").await, "100");
     let settings = "SELECT current_setting('archive_mode'), current_setting('synchronous_standby_names'), current_setting('lock_timeout')";
     harness.until_psql("r", settings, "off||0").await;
+    harness.until_psql("r", "SHOW fsync", "on").await;
     write(&mut harness, 5).await;
     assert_eq!(harness.psql("r", ROWS).await, "30");
     assert_cluster_is_undisturbed(&mut harness).await;

@@ -141,7 +141,7 @@ everywhere! { WriterPlan::default();
     traces_obey_their_links [as_processes: Quick];
 }
 
-#[lab_test(extended, multi_thread)]
+#[lab_test(short, multi_thread)]
 async fn sidecar_relays_trace_on_one_clock() {
     let topology = Topology::primary_with_standbys(2);
     if let Some(harness) = Harness::in_docker_with_sidecar(18, topology, WriterPlan::default()).await {

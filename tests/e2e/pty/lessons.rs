@@ -347,7 +347,7 @@ fn the_last_hint_of_the_released_file_44_works_without_consent() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test(extended)]
+#[lab_test(short)]
 fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -253,12 +253,21 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
         up: expire,
         down: DirectionFaults::default(),
     });
-    assert!(is_reset(&near.read(&mut [0; 8]).await), "one that is too old already");
-    assert!(is_reset(&far.read(&mut [0; 8]).await), "its upstream");
+    assert!(
+        is_reset(&timeout(TIMEOUT, near.read(&mut [0; 8])).await.unwrap()),
+        "one that is too old already"
+    );
+    assert!(
+        is_reset(&timeout(TIMEOUT, far.read(&mut [0; 8])).await.unwrap()),
+        "its upstream"
+    );
     assert!(opened.elapsed() >= LIFE);
     let opened = Instant::now();
     let (mut near, _far) = connect().await;
-    assert!(is_reset(&near.read(&mut [0; 8]).await), "a new one");
+    assert!(
+        is_reset(&timeout(TIMEOUT, near.read(&mut [0; 8])).await.unwrap()),
+        "a new one"
+    );
     assert!(opened.elapsed() >= LIFE, "it was let in, and lived as long");
 }
 
