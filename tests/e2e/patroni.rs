@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Output;
+use std::process::{Command, Output};
 use std::time::Instant;
 
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;
+use crate::support::bare::may_mount;
 use crate::support::env::{Backend, TestEnv, lock_leftovers};
 use crate::support::harness::DEADLINE;
 use crate::support::patroni::INSTALLED;
@@ -35,7 +36,7 @@ fn options_that_patroni_cannot_have_are_refused() {
         ("up --patroni --etcd 2", "1 or 3 members"),
         ("up --etcd 3", "--patroni"),
     ] {
-        let mut replab = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
+        let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
         let output = replab.envs(env.env()).args(words.split(' ')).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{words}: {}", text(&output));
         assert!(text(&output).contains(part), "{words}: {}", text(&output));
@@ -101,12 +102,39 @@ fn patroni_and_etcd_end_with_a_killed_replab() {
     env.assert_gone(&BTreeSet::from([lab]));
 }
 
+/// Root keeps its downloads here if the servers' user can't enter the checkout, as in most home directories. replab
+/// then finds what other tests have fetched, whichever cache it is given.
+const ROOTS_DOWNLOADS: &str = "/var/tmp/replab-0";
+
+fn sees_roots_downloads() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+/// Runs `doctor` so that it finds no Patroni or etcd but those in the test's directory.
+fn doctor_with_only_own_programs(env: &TestEnv) -> Output {
+    let doctor = env.replab(&["doctor", "--no-fetch", "--json"]);
+    let mut command = Command::new("env");
+    if sees_roots_downloads() {
+        let hide = r#"mkdir -p -m 711 "$0" && mount -t tmpfs -o mode=711 none "$0" && exec env "$@""#;
+        command.args(["unshare", "--mount", "sh", "-c", hide, ROOTS_DOWNLOADS]);
+    }
+
+    command.arg(format!("PATH={}", env.path().display()));
+    command.arg(doctor.get_program()).args(doctor.get_args());
+    command.envs(env.env()).env("XDG_CACHE_HOME", env.path());
+    command.output().unwrap()
+}
+
 /// The programs are scripts that only print a version, and the "Python" fails its imports unless it has the driver.
 #[lab_test]
 fn installed_patroni_is_used_only_if_it_can_reach_etcd() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+    if sees_roots_downloads() && !may_mount() {
+        return;
+    }
+
     let install = |name: &str, script: &str| {
         let program = env.path().join(name);
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -124,9 +152,7 @@ fn installed_patroni_is_used_only_if_it_can_reach_etcd() {
         install("etcd", &format!("echo etcd Version: {etcd}"));
         install("python3", &has_driver.to_string());
 
-        let mut doctor = env.replab(&["doctor", "--no-fetch", "--json"]);
-        doctor.env("PATH", env.path()).env("XDG_CACHE_HOME", env.path());
-        let report = text(&doctor.output().unwrap());
+        let report = text(&doctor_with_only_own_programs(&env));
         let found = ["4.1.1", "python3-etcd"].into_iter().find(|word| report.contains(word));
         assert_eq!(found, refusal, "{report}");
         assert!(refusal.is_some() || report.contains(patroni), "{report}");
@@ -142,7 +168,7 @@ fn course_plays_lessons_in_containers_and_under_patroni() {
         return;
     };
 
-    let mut replab = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
+    let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
     replab.envs(env.env()).current_dir(env.path());
     let output = replab.args(["course", "site", "30", "68"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
