@@ -451,7 +451,7 @@ fn a_released_drill_gets_the_same_grades_and_report() {
 fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades() {
     let folder = format!("{ROOT}/tests/released/901b8b00/homework");
     let out = tempfile::tempdir().unwrap();
-    let graded = Program::new(env!("CARGO_BIN_EXE_replab"))
+    let output = Program::new(env!("CARGO_BIN_EXE_replab"))
         .args(["grade", "in", "--course", "course", "--json", "--report"])
         .arg(out.path().join("grades.csv"))
         .arg("--gradebook")
@@ -459,9 +459,9 @@ fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades()
         .current_dir(&folder)
         .output()
         .unwrap();
-    assert!(graded.status.success(), "{graded:?}");
+    assert!(output.status.success(), "{output:?}");
 
-    let grades = serde_json::from_slice(&graded.stdout).unwrap();
+    let grades = serde_json::from_slice(&output.stdout).unwrap();
     assert_same_values(&format!("{folder}/grade.json"), &grades);
     for file in ["grades.csv", "gradebook.csv"] {
         let released = fs::read_to_string(format!("{folder}/{file}")).unwrap();

@@ -157,7 +157,7 @@ fn lesson_test(backend: Backend, lesson: &'static str, solution: u32, tier: Tier
     }
     let declaration = Declaration::of(tier).lesson(lesson);
     test_on(backend, name, declaration, move |env| {
-        play_lesson(env, lesson, solution)
+        play_lesson(env, lesson, solution);
     })
 }
 
