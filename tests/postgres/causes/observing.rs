@@ -160,6 +160,17 @@ async fn servers_keep_nothing_in_dev_shm() {
     harness.close().await;
 }
 
+/// A container's data directory may be on fuse-overlayfs.
+#[lab_test(extended, multi_thread)]
+async fn containers_keep_shared_memory_out_of_the_data_directory() {
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(0), WriterPlan::default()).await
+    else {
+        return;
+    };
+    assert_eq!(harness.psql("p", "SHOW dynamic_shared_memory_type").await, "posix");
+    harness.close().await;
+}
+
 /// The lab's only thread is blocked again and again, and the primary takes longer than a sample usually may.
 #[lab_test(extended)]
 async fn overloaded_lab_says_so_and_waits_longer() {
