@@ -58,6 +58,7 @@ pub use shell::activity::ShellActivity;
 pub use shell::{open_shell, shell_banner};
 use subscriptions::ddl::Ddl;
 pub use watch::spawn_watch;
+pub use workload::DRAIN_TIMEOUT;
 
 /// The result of one step of an action.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;

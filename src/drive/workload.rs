@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use crate::{Context, Result};
 
 /// How long a move of clients waits for writes in flight. A commit that waits for a standby takes longer.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a move waits for log-ins: a server that is down or frozen accepts none.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

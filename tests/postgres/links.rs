@@ -5,6 +5,7 @@ mod firewalls;
 
 use std::time::{Duration, Instant};
 
+use replab_drive::DRAIN_TIMEOUT;
 use replab_model::Model;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
@@ -411,10 +412,33 @@ async fn externally_started_node_is_reached_at_its_new_address() {
     harness.close().await;
 }
 
+fn unknown(m: Model) -> u64 {
+    m.ledger.counts().unknown
+}
+
+/// Runs a command that moves the clients to or from a relay. The move may only abandon a write after waiting for it,
+/// as happens when the disk stalls.
+async fn move_clients(harness: &mut Harness, command: &str) {
+    let unknown_before = unknown(harness.model());
+    let took = harness.command(command).await;
+    harness.sync_ledger().await;
+    if unknown(harness.model()) > unknown_before {
+        assert!(took >= DRAIN_TIMEOUT, "{command} abandoned a write after {took:?}");
+    }
+}
+
+/// Cuts the clients' link once they are on its relay. A client whose login was cut would have no pending write.
+async fn cut_connected_clients(harness: &mut Harness, cut: &str) {
+    move_clients(harness, "slow client p 1ms").await;
+    harness.until_true("logins", |m| m.writer.pulse.connected == 4).await;
+    let before = acked(harness.model());
+    harness.until_true("relayed writes", |m| acked(m) > before + 20).await;
+    harness.command(cut).await;
+}
+
 async fn client_link_faults(mut harness: Harness) {
     harness.until_true("writes", |m| acked(m) > 20).await;
-    let unknown = harness.model().ledger.counts().unknown;
-    harness.command("cut client p").await;
+    cut_connected_clients(&mut harness, "cut client p").await;
     let held = acked_once_all_clients_hang(&mut harness).await;
 
     // A write that passed the relay before the cut may still be running.
@@ -430,8 +454,9 @@ async fn client_link_faults(mut harness: Harness) {
 
     // What p had done when the link was cut may have been answered in vain.
     let done: u64 = there.parse().unwrap();
+    let most = held + 4 + unknown(harness.model());
     assert!(
-        acked(harness.model()) == held && (held..=held + 4).contains(&done),
+        acked(harness.model()) == held && (held..=most).contains(&done),
         "{held} acknowledged, {done} there"
     );
     assert_eq!(
@@ -439,20 +464,21 @@ async fn client_link_faults(mut harness: Harness) {
         there,
         "nothing gets to p, and p serves"
     );
-    harness.command("heal client p").await;
+    move_clients(&mut harness, "heal client p").await;
     harness.until_true("writes again", |m| acked(m) > held + 20).await;
 
     // p does what it is asked, and its answers are lost in transit.
-    harness.command("cut p -> client").await;
+    cut_connected_clients(&mut harness, "cut p -> client").await;
     let held = acked_once_all_clients_hang(&mut harness).await;
-    harness
-        .until_psql("p", "SELECT count(*) FROM replab.writes", &(held + 4).to_string())
-        .await;
+    let least = held + 4;
+    let most = least + unknown(harness.model());
+    let has_pending_writes = format!("SELECT count(*) BETWEEN {least} AND {most} FROM replab.writes");
+    harness.until_psql("p", &has_pending_writes, "t").await;
     assert_eq!(acked(harness.model()), held);
-    harness.command("heal").await;
+    move_clients(&mut harness, "heal").await;
     harness.until_true("their answers", |m| acked(m) >= held + 4).await;
 
-    harness.command("slow client p 80ms").await;
+    move_clients(&mut harness, "slow client p 80ms").await;
     harness
         .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us >= 160_000))
         .await;
@@ -468,15 +494,10 @@ async fn client_link_faults(mut harness: Harness) {
     harness
         .until_true("round trips", |m| turns(m).is_some_and(|n| n > before + 4))
         .await;
-    harness.command("heal").await;
+    move_clients(&mut harness, "heal").await;
     harness
         .until_true("fast writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 100_000))
         .await;
-    assert_eq!(
-        harness.model().ledger.counts().unknown,
-        unknown,
-        "no write was lost from sight by the lab's own rerouting"
-    );
 
     harness.command("refuse client p").await;
     harness

@@ -1,9 +1,9 @@
 //! `watch` on real servers, against `psql`.
 
-use replab_model::Model;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::watch::comparison::Comparison;
 use replab_model::cluster::nodes::watch::{ServerRows, row_text};
+use replab_model::{Lab, Model};
 use replab_pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
 
 use crate::support::harness::{Harness, name};
@@ -24,8 +24,7 @@ async fn until_shown(harness: &mut Harness, node: &str, rows: &str) {
 }
 
 /// The marked cells, as "key on node".
-fn marked(harness: &Harness) -> Vec<String> {
-    let lab = &harness.session.lab;
+fn marked(lab: &Lab) -> Vec<String> {
     let comparison = Comparison::of(lab, lab.shared.watch.as_ref().unwrap());
     let mut found = Vec::new();
     for row in &comparison.rows {
@@ -37,6 +36,15 @@ fn marked(harness: &Harness) -> Vec<String> {
         found.extend(cells.map(|(_, server)| format!("{} on {}", row_text(row.key), server.node.name)));
     }
     found
+}
+
+/// While a sample of the primary is overdue, there is no reference, and the primary's cells are marked too.
+async fn until_marked(harness: &mut Harness, cells: &[&str]) {
+    harness
+        .until_lab(&format!("the marks {cells:?}"), |lab| {
+            (marked(lab) == cells).then_some(())
+        })
+        .await;
 }
 
 async fn watched_rows_match_psql(mut harness: Harness) {
@@ -59,7 +67,7 @@ async fn watched_rows_match_psql(mut harness: Harness) {
         until_shown(&mut harness, node, &plain.replace('|', ", ").replace('\n', "; ")).await;
     }
 
-    assert_eq!(marked(&harness), ["1 on s1", "2 on s1"]);
+    until_marked(&mut harness, &["1 on s1", "2 on s1"]).await;
 
     // A refused query changes nothing, and the earlier one is still watched.
     harness
@@ -99,7 +107,7 @@ async fn watched_rows_match_psql(mut harness: Harness) {
     harness.command("replay resume s1").await;
     until_shown(&mut harness, "s1", "1, jam; 2, milk").await;
     assert_eq!(server(harness.model(), "s2").unwrap().results[0].rows.len(), 2);
-    assert_eq!(marked(&harness), [""; 0]);
+    assert_eq!(marked(&harness.session.lab), [""; 0]);
 
     // The server stops at the row limit: the whole series would exceed the timeout.
     harness
@@ -117,7 +125,7 @@ async fn watched_rows_match_psql(mut harness: Harness) {
     harness
         .command("watch SELECT 1, repeat('x', 500) || pg_is_in_recovery()")
         .await;
-    assert_eq!(marked(&harness), ["1 on s1"]);
+    until_marked(&mut harness, &["1 on s1"]).await;
 
     harness.command("watch off").await;
     harness.until_psql("p", SESSIONS, "0").await;
