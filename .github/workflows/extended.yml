@@ -17,7 +17,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/setup
-      - run: bash .ci/as-root cargo test --locked --test postgres -- --extended --all-combinations --shard ${{ matrix.shard }}/8
+      # With TMPDIR, the labs are on a disk, as they are for users.
+      - run: bash .ci/as-root TMPDIR=/tmp cargo test --locked --test postgres -- --extended --all-combinations --shard ${{ matrix.shard }}/8
       - if: failure()
         uses: actions/upload-artifact@v7.0.0
         with:

@@ -1,5 +1,6 @@
 //! WAL retention by slots and free disk space: the lab's reports against `psql` and `df`, on real PostgreSQL.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -15,6 +16,7 @@ use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::terms::Stream;
 use replab_model::{Model, Node};
 
+use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::journal::{HasJournal as _, finding};
 
@@ -314,11 +316,16 @@ async fn an_idle_slot_is_lost(major: u32) {
     harness.close().await;
 }
 
-/// What `df` says of the disk that holds the test's directories, and here the engine's too.
-fn df() -> u64 {
+/// The free bytes that `df` reports for the nodes' data. The engine is assumed to share a disk with the checkout.
+fn df(env: &TestEnv) -> u64 {
+    let dir = if env.backend == Backend::Process {
+        env.path()
+    } else {
+        Path::new(env!("CARGO_TARGET_TMPDIR"))
+    };
     let out = Command::new("df")
         .args(["--output=avail", "-B1"])
-        .arg(env!("CARGO_TARGET_TMPDIR"))
+        .arg(dir)
         .output()
         .unwrap();
     String::from_utf8_lossy(&out.stdout)
@@ -332,9 +339,10 @@ fn df() -> u64 {
 
 async fn a_low_disk_holds_the_writer(mut harness: Harness) {
     let free = harness.until("a sample of the disk", |m| m.shared.disk_free).await;
-    println!("free: {free}, by df: {}", df());
+    let by_df = df(&harness.env);
+    println!("free: {free}, by df: {by_df}");
     assert!(
-        free.abs_diff(df()) < 4 << 30,
+        free.abs_diff(by_df) < 4 << 30,
         "others write here too, but not that much"
     );
 

@@ -19,6 +19,7 @@ use bollard::query_parameters::{
 use replab_runtime::docker::{self, Engine};
 use replab_runtime::process::clean;
 use replab_runtime::{Dirs, owner};
+use rustix::fs::{StatVfs, StatVfsMountFlags, statvfs};
 use tempfile::TempDir;
 
 use super::patroni::PatroniSetup;
@@ -98,6 +99,25 @@ pub fn lock_leftovers() -> fs::File {
     lock("leftovers")
 }
 
+/// The directory that contains each [`TestEnv`]. It is in memory if possible, because on a shared disk one lab's copying
+/// stalls the commits of all the others. Setting `TMPDIR` overrides that, and recordings are always made on a disk.
+pub fn parent_dir() -> PathBuf {
+    const MEMORY: &str = "/dev/shm";
+    const MIN_BYTES: u64 = 6 << 30;
+
+    let is_suitable = |mount: StatVfs| {
+        let bytes = mount.f_blocks * mount.f_frsize;
+        // Some tests run programs from their directory.
+        bytes >= MIN_BYTES && !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)
+    };
+    let wants_disk = std::env::var_os("TMPDIR").is_some() || crate::runner::is_blessing();
+    if !wants_disk && statvfs(MEMORY).is_ok_and(is_suitable) {
+        MEMORY.into()
+    } else {
+        std::env::temp_dir()
+    }
+}
+
 /// How the directory of each [`TestEnv`] of a process begins. The runner finds them by it after terminating a test.
 pub fn dir_prefix(pid: u32) -> String {
     format!("replab-t{pid:x}-")
@@ -148,7 +168,10 @@ impl TestEnv {
     /// Creates an environment for a backend known to be available.
     pub fn prepared(backend: Backend) -> Self {
         let prefix = dir_prefix(std::process::id());
-        let dir = tempfile::Builder::new().prefix(&prefix).tempdir().unwrap();
+        let dir = tempfile::Builder::new()
+            .prefix(&prefix)
+            .tempdir_in(parent_dir())
+            .unwrap();
         // Root drops privileges, so the servers' user needs access.
         fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
         let search_path = match backend {

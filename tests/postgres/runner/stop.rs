@@ -153,7 +153,7 @@ impl Process {
 /// Removes each `TestEnv` that this process created, with its process labs.
 fn remove_test_envs(test: u32) {
     let prefix = env::dir_prefix(test);
-    for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(env::parent_dir()).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(&prefix) {
             env::remove_process_labs(&entry.path());
             drop(fs::remove_dir_all(entry.path()));
