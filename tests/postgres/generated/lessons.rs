@@ -73,10 +73,7 @@ pub(super) fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
     for &(lesson, _) in SHIPPED.iter().filter(|(lesson, _)| is_wanted(lesson)) {
         let declare = |tier| Declaration::of(tier).lesson(lesson);
         tests.extend(backend_tests(lesson));
-
-        let tier = tier_in(IN_IMAGE, lesson).unwrap_or(Nightly);
-        let name = format!("lesson/image/{lesson}");
-        tests.push(Test::new(name, declare(tier), move || play_in_image(lesson)));
+        tests.push(image_test(lesson));
 
         if let Some(tier) = tier_in(WITH_SIDECAR, lesson) {
             tests.push(test_on(DOCKER, format!("relays/{lesson}"), declare(tier), move |env| {
@@ -177,6 +174,18 @@ fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
         let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
         fs::copy(&recording, kept).unwrap();
     }
+}
+
+fn image_test(lesson: &'static str) -> Test {
+    let tier = tier_in(IN_IMAGE, lesson).unwrap_or(Nightly);
+    let mut declaration = Declaration::of(tier).lesson(lesson);
+    // The whole lab gets the CPU share of one container. Beside other tests, Patroni can't restart within its lease.
+    if lessons::outline(lesson).is_some_and(|outline| outline.has_patroni) {
+        declaration = declaration.alone();
+    }
+    Test::new(format!("lesson/image/{lesson}"), declaration, move || {
+        play_in_image(lesson)
+    })
 }
 
 /// Plays a lesson in the image of `assets/hosting`, confined as in a seat.
