@@ -2,6 +2,10 @@
 
 use crate::runner::Tier;
 
+/// Three containers count double, because all labs share the engine's CPU time. With five labs at once, `initdb` can
+/// exceed its timeout on fuse-overlayfs.
+pub const DOCKER_LAB_SERVERS: usize = 6;
+
 /// The tier of each test that `on_backends!` generates.
 pub struct BackendTiers {
     pub as_processes: Tier,
@@ -42,7 +46,7 @@ macro_rules! on_backends {
     ($shape:expr; $($name:ident $([$($backend:ident: $tier:ident),*])?;)*) => {$(
         mod $name {
             use super::*;
-            use crate::support::backends::BackendTiers;
+            use crate::support::backends::{BackendTiers, DOCKER_LAB_SERVERS};
             use crate::support::harness::Harness;
 
             #[allow(clippy::needless_update, reason = "a few tests declare all four tiers")]
@@ -67,17 +71,17 @@ macro_rules! on_backends {
                 run_in(None).await;
             }
 
-            #[lab_test(tier = TIERS.in_docker_17, multi_thread)]
+            #[lab_test(tier = TIERS.in_docker_17, multi_thread, servers = DOCKER_LAB_SERVERS)]
             async fn in_docker_17() {
                 run_in(Some(17)).await;
             }
 
-            #[lab_test(tier = TIERS.in_docker_18, multi_thread)]
+            #[lab_test(tier = TIERS.in_docker_18, multi_thread, servers = DOCKER_LAB_SERVERS)]
             async fn in_docker_18() {
                 run_in(Some(18)).await;
             }
 
-            #[lab_test(tier = TIERS.in_docker_19, multi_thread)]
+            #[lab_test(tier = TIERS.in_docker_19, multi_thread, servers = DOCKER_LAB_SERVERS)]
             async fn in_docker_19() {
                 run_in(Some(19)).await;
             }
