@@ -184,7 +184,7 @@ fn image_test(lesson: &'static str) -> Test {
         declaration = declaration.alone();
     }
     Test::new(format!("lesson/image/{lesson}"), declaration, move || {
-        play_in_image(lesson)
+        play_in_image(lesson);
     })
 }
 
