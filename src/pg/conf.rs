@@ -24,7 +24,8 @@ pub(super) const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gss
 /// (`wal_retrieve_retry_interval`). `lc_messages` and `log_line_prefix` give log lines that the lab can read. GMT is the
 /// only time zone for which a server opens no file (`pg_tzset` in its source): in a container it would read the list of
 /// all zones, a tenth of what its start costs the engine. `jit` is off by default from 19 on, and only some installations
-/// have it.
+/// have it. With `mmap`, dynamic shared memory is in the data directory: systemd empties a user's part of /dev/shm at a
+/// logout (manual, "systemd RemoveIPC").
 const CONF: &str = "\
 # Laid down by replab. Settings of one lab are in replab.conf, those of one server in postgresql.auto.conf.
 lc_messages = 'C'
@@ -47,6 +48,7 @@ max_sync_workers_per_subscription = 1
 max_worker_processes = 40
 jit = off
 shared_buffers = 32MB
+dynamic_shared_memory_type = mmap
 min_wal_size = 32MB
 max_wal_size = 256MB
 wal_keep_size = 64MB

@@ -87,8 +87,7 @@ fn template() -> TemplateSpec {
     let conf = "log_line_prefix = '%m [%p] '\nmin_wal_size = 2MB\nmax_wal_size = 32MB\nshared_buffers = 16MB\n";
     TemplateSpec {
         initdb: vec!["--wal-segsize=1".to_owned()],
-        // With this setting, a killed server leaves files in /dev/shm that the runtime must remove.
-        conf: format!("{conf}dynamic_shared_memory_type = posix\n"),
+        conf: conf.to_owned(),
         hba: "local all all trust\nhost all,replication all 127.0.0.1/32 trust\n".to_owned(),
         sql: "CREATE TABLE probe (id bigint PRIMARY KEY);\nCREATE DATABASE other;\n".to_owned(),
     }

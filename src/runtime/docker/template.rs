@@ -23,6 +23,8 @@ const OPERATION: &str = "build the template";
 const REMOVAL: &str = "remove the template's container";
 /// Bump this when the build changes, so that old templates aren't used any more.
 const RECIPE: u32 = 5;
+/// Overrides the template's setting. A container has its own /dev/shm, and mapped files are slow on fuse-overlayfs.
+const CONTAINER_CONF: &str = "dynamic_shared_memory_type = posix\n";
 const BUILD_SCRIPT: &str = include_str!("make.sh");
 const NODE_SCRIPT: &str = include_str!("node.sh");
 /// If this file exists, `node.sh` runs it instead of a server.
@@ -178,10 +180,11 @@ impl TemplateBuilder {
     }
 
     fn pack_build_files(&self, account: Account) -> Result<TarArchive> {
+        let conf = format!("\n{}\n{CONTAINER_CONF}", self.template.conf);
         TarArchive::new(account)
             .add_dirs_and_entrypoint()?
             .add_dir("/replab/make")?
-            .add_file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
+            .add_file("/replab/make/conf", &conf)?
             .add_file("/replab/make/hba", &format!("{}\n", self.template.hba))?
             .add_file("/replab/make/sql", &self.template.sql)?
             .add_file(BUILD_FILE, &initdb_script(&self.template))
@@ -298,6 +301,7 @@ fn template_cache_key(base: &Image, template: &TemplateSpec) -> String {
         &base.id,
         BUILD_SCRIPT,
         NODE_SCRIPT,
+        CONTAINER_CONF,
         &template.conf,
         &template.hba,
         &template.sql,

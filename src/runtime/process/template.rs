@@ -24,13 +24,10 @@ use crate::hash::{FNV_BASIS, fnv};
 use crate::{ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
 /// Bump this when the build changes, so that old templates aren't used any more.
-const EDITION: u32 = 4;
+const EDITION: u32 = 3;
 const TIMEOUT: Duration = Duration::from_mins(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
-/// Keeps dynamic shared memory in the data directory, because systemd empties a user's part of /dev/shm at a logout
-/// (manual, "systemd RemoveIPC"). Containers have their own /dev/shm, and mapped files are slow on fuse-overlayfs.
-const SHARED_MEMORY_CONF: &str = "dynamic_shared_memory_type = mmap\n";
 
 /// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever
 /// its directory's name is.
@@ -85,8 +82,7 @@ pub async fn find_or_build_template(
 
     report("initdb");
     pending.initdb(template).await?;
-    let io_workers = io_worker_conf(machine.programs.major());
-    let conf = format!("{io_workers}{SHARED_MEMORY_CONF}{}", template.conf);
+    let conf = format!("{}{}", io_worker_conf(machine.programs.major()), template.conf);
     append_conf(&pending.data.join("postgresql.conf"), &conf).failed("write the template's postgresql.conf")?;
     if !template.sql.trim().is_empty() {
         report("roles and tables");
