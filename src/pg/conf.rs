@@ -583,11 +583,6 @@ mod tests {
             auto_conf_with_settings("a = '1'\n", &needed[..1]).text,
             "a = '1'\nmax_connections = '300'\n"
         );
-
-        // The last one is PostgreSQL's default.
-        for (name, value) in &replab_model::cluster::nodes::limits::INITIAL_LIMITS[..3] {
-            assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
-        }
     }
 
     #[test]

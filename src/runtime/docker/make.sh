@@ -17,7 +17,10 @@ cat /replab/make/hba >/replab/data/pg_hba.conf
 printf 'local all all trust\n' >/replab/make/trust
 if [ -s /replab/make/sql ]; then
   say 'SQL'
+  # pg_control records the four limits, and a standby that is copied from the template can't start with lower ones.
+  # So they are the lowest that a lab may set. process/template.rs has the same values.
   pg_ctl -D /replab/data -w -t 60 -l /replab/make/log start -o "-c listen_addresses= -c port=5432 \
+    -c max_connections=20 -c max_wal_senders=0 -c max_worker_processes=0 -c max_locks_per_transaction=10 \
     -c unix_socket_directories=/replab/make -c hba_file=/replab/make/trust -c fsync=off -c synchronous_standby_names=" ||
     { cat /replab/make/log; exit 1; }
   psql -X -q -v ON_ERROR_STOP=1 -h /replab/make -p 5432 -U postgres -d postgres -f /replab/make/sql || failed=1

@@ -24,7 +24,7 @@ use crate::hash::{FNV_BASIS, fnv};
 use crate::{ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
 /// Bump this when the build changes, so that old templates aren't used any more.
-const EDITION: u32 = 3;
+const EDITION: u32 = 4;
 const TIMEOUT: Duration = Duration::from_mins(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
@@ -251,6 +251,12 @@ impl<'a> PendingTemplate<'a> {
             "fsync=off",
             "synchronous_standby_names=",
             "archive_mode=off",
+            // `pg_control` records these limits, and a standby that is copied from the template can't start with
+            // lower ones. So they are the lowest that a lab may set. `docker/make.sh` has the same values.
+            "max_connections=20",
+            "max_wal_senders=0",
+            "max_worker_processes=0",
+            "max_locks_per_transaction=10",
         ];
         let mut command = self
             .machine
