@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::store::StoreWatch;
+use crate::halts::Halts;
 use crate::lab::consoles::Consoles;
 use crate::link::Network;
 use crate::patroni::Patroni;
@@ -82,6 +83,7 @@ pub(super) struct Cluster {
     pub(super) controls: Controls,
     pub(super) store: StoreWatch,
     pub(super) stream_errors: StreamErrors,
+    pub(super) halts: Halts,
     pub(super) has_groups: AtomicBool,
     pub(super) has_test_database: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.

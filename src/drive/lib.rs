@@ -18,6 +18,7 @@ mod archive;
 mod compare;
 mod context;
 mod goal_query;
+mod halts;
 mod handover;
 mod lab;
 mod link;
@@ -89,7 +90,10 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
         Action::ApplyRule { node, rule, nudge } => rule::apply_sync_rule(op, node, rule, *nudge).await,
         Action::CancelWaiting { node, terminate } => rule::cancel_waiting_commits(op, node, *terminate).await,
 
-        Action::Power(power, node) => node::apply_power_action(op, *power, node).await,
+        Action::Power(power, node) => {
+            op.record_halt(*power, node);
+            node::apply_power_action(op, *power, node).await
+        }
         Action::Set { nodes, name, value } => node::alter_setting_on_nodes(op, nodes, name, value).await,
         Action::Raise { node, settings } => node::raise_restart_settings(op, node, settings).await,
         Action::File { node, file, line } => node::append_config_line(op, node, file, line).await,

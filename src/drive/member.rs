@@ -75,6 +75,7 @@ pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstrea
 
 pub async fn add_standby(op: &Operation, name: &NodeName, upstream: &NodeName) -> ActionResult {
     op.lab.control_connection(upstream)?;
+    lock_ignoring_poison(&op.lab.cluster.own_slots).insert(name.to_string());
     op.lab.network_conditions().regions.place_with_upstream(name, upstream);
     op.run_and_show_sql(upstream, &sql::create_slots(&[name.as_str()]))
         .await?;
@@ -245,23 +246,26 @@ pub async fn run_remove_action(op: &Operation, node: &NodeName, upstream: Option
         op.steps.record_sql(upstream, sql::drop_slot(node.as_str()));
     }
 
-    remove_node(&op.lab, node, upstream).await?;
+    let output = remove_node(&op.lab, node, upstream).await?;
     op.lab.sample_all_nodes().await;
-    Ok(OpOutput::Plain)
+    Ok(output)
 }
 
-async fn remove_node(lab: &Context, node: &NodeName, upstream: Option<&NodeName>) -> Result<()> {
+/// Fails only if the node still exists. A slot that can't be dropped is reported in the output.
+async fn remove_node(lab: &Context, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
+    lab.runtime.destroy(node).await?;
     if let Some(handle) = lab.nodes().remove(node) {
         handle.sampler_token.cancel();
     }
 
-    lab.runtime.destroy(node).await?;
     link::remove_links_of_node(lab, node);
     lab.cluster.addresses.forget(node);
     if let Some(upstream) = upstream
         && let Ok(control) = lab.control_connection(upstream)
+        && let Err(why) = standby::drop_slot(&control, node.as_str()).await
     {
-        standby::drop_slot(&control, node.as_str()).await?;
+        tracing::debug!(%node, %upstream, %why, "its slot could not be dropped");
+        return Ok(OpOutput::SlotLeft(upstream.clone()));
     }
-    Ok(())
+    Ok(OpOutput::Plain)
 }

@@ -48,7 +48,12 @@ pub async fn apply_power_action(op: &Operation, power: PowerAction, node: &NodeN
             lab.runtime.kill(node).await?;
             link::on_node_stopped(lab, node);
         }
-        PowerAction::Stop => stop(op, node).await?,
+        PowerAction::Stop => {
+            stop(op, node).await?;
+            if op.later_halt(node) == Some(PowerAction::Kill) {
+                return Err(Failure::Other(format!("{node} was killed during its shutdown")));
+            }
+        }
         PowerAction::Start => start(op, node).await?,
         PowerAction::Restart => {
             stop(op, node).await?;
@@ -125,15 +130,24 @@ pub async fn stop_server(lab: &Context, node: &NodeName) -> Result<()> {
 }
 
 pub async fn start(op: &Operation, node: &NodeName) -> Result<()> {
+    op.require_no_later_halt(node)?;
     op.steps.record_container_command(node, "start", "pg_ctl start");
     op.lab.show_node_activity(node, "starting").await;
-    let done = start_server(&op.lab, node).await;
+    let done = match op.launch(node).await {
+        Ok(()) => finish_start(&op.lab, node).await,
+        Err(why) => Err(why),
+    };
     op.lab.show_node_activity(node, "").await;
     done
 }
 
 pub async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
     lab.runtime.start(node).await?;
+    finish_start(lab, node).await
+}
+
+/// Connects the lab and its relays to a server that has just been started.
+async fn finish_start(lab: &Context, node: &NodeName) -> Result<()> {
     let control = lab.refresh_control(node).await?;
 
     // A server that has ended already has no address.

@@ -7,6 +7,7 @@ use replab_model::cluster::messages::{Milestone, Msg};
 use replab_model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob, NodePath};
+use tokio::time::Instant;
 
 use crate::{Context, Result, session};
 
@@ -14,6 +15,7 @@ use crate::{Context, Result, session};
 pub struct Operation {
     pub lab: Arc<Context>,
     pub id: OpId,
+    pub started_at: Instant,
     pub steps: Steps,
 }
 
@@ -26,13 +28,17 @@ impl Operation {
         Self {
             lab: Arc::clone(lab),
             id,
+            started_at: Instant::now(),
             steps,
         }
     }
 
     /// The same operation, for a part whose steps are not shown.
     pub fn with_hidden_steps(&self) -> Self {
-        Self::new(&self.lab, self.id)
+        Self {
+            started_at: self.started_at,
+            ..Self::new(&self.lab, self.id)
+        }
     }
 
     pub async fn report_progress(&self, milestone: Milestone) {

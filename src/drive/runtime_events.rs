@@ -97,6 +97,7 @@ fn event_to_observation(event: RuntimeEvent) -> Observation {
         RuntimeEvent::Log(node, lines) => Observation::Node(node, NodeObservation::Log(lines)),
         RuntimeEvent::OutOfMemory(node, limit) => Observation::Node(node, NodeObservation::OutOfMemory(limit)),
         RuntimeEvent::Moved(node, from, to) => Observation::Node(node, NodeObservation::PortChanged { from, to }),
+        RuntimeEvent::Removed(node) => Observation::Node(node, NodeObservation::Removed),
         RuntimeEvent::Engine(why) => Observation::Engine(why),
         RuntimeEvent::Relays(why) => Observation::Relays(why),
         RuntimeEvent::PatroniFailed(node, error) => {

@@ -11,6 +11,7 @@
 //! - A `Cause` is the reason for a symptom, such as a logged error, a link fault or a command in progress.
 //! - A `Finding` combines a symptom and its cause with a *subject*: a node, or a part of it such as a slot.
 //! - A `Diagnosis` is a finding that `explanation` has put into words, with the evidence and the next step.
+//! - *Advice* is the lab command for that step. `advice` chooses and validates it, for both `why` and the key line.
 //!
 //! # The life of a finding
 //!
@@ -38,6 +39,7 @@
 //! cause, because the lab's own fault takes precedence over the errors that it leads to. If p rejects s1's password
 //! instead, the symptom is the same, but the cause is `Cause::Logged`, and `why s1` quotes the error.
 
+mod advice;
 pub mod explanation;
 pub mod findings;
 mod health;

@@ -25,6 +25,8 @@ pub enum RuntimeEvent {
     Log(NodeName, Vec<LogLine>),
     /// A node reached its memory limit (in megabytes), and the kernel killed one of its processes.
     OutOfMemory(NodeName, u32),
+    /// Another program has removed a node's container.
+    Removed(NodeName),
     /// Another program took the node's port (the first number): the server listens on the second from now on.
     Moved(NodeName, u16, u16),
     /// The engine stopped answering (why), or answers again (None).

@@ -8,6 +8,7 @@ mod faults;
 mod guarantees;
 mod handovers;
 mod histories;
+mod improvising;
 mod names;
 mod pauses;
 mod recovery;
@@ -85,7 +86,9 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
     for (rule, names, tone) in [
         ("FIRST 1 (s2)", "", Tone::Warn),
         ("", "", Tone::Plain),
-        ("ANY 1 (s1, s2)", "ANY 1 (s1)", Tone::Good),
+        ("ANY 1 (s1, s2)", "ANY 1 (s1)", Tone::Warn),
+        ("FIRST 2 (s1, s2)", "FIRST 1 (s1)", Tone::Warn),
+        ("FIRST 2 (s1, s2)", "FIRST 2 (s1, p)", Tone::Good),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "sync", 100)], 0));

@@ -10,6 +10,7 @@ mod support;
 #[path = "../e2e/mod.rs"]
 mod e2e;
 
+mod after_check;
 mod archive;
 mod by_hand;
 mod causes;
@@ -36,12 +37,14 @@ mod repairs;
 mod restore;
 mod rule;
 mod runner;
+mod sandbox;
 mod settings;
 mod shortfall;
 mod slots;
 mod split_brain;
 mod timeline;
 mod trace;
+mod walk;
 mod watch;
 mod writers;
 

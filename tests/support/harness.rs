@@ -69,7 +69,16 @@ impl Harness {
         Some(Self::open(env, runtime.into(), lab, (topology, writer)).await)
     }
 
-    /// The same, recorded into a file.
+    /// A lab of processes of this major version, which is downloaded if it isn't installed.
+    pub async fn of_processes_on(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
+        let env = TestEnv::on(Backend::Process)?;
+        let programs = super::patroni::find_or_fetch_postgres(Some(major)).await.unwrap();
+        let lab = owner::new_lab_id();
+        let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
+        Some(Self::open(env, runtime.into(), lab, (topology, writer)).await)
+    }
+
+    /// A lab of processes that is recorded into a file.
     pub async fn of_processes_recorded(topology: Topology, writer: WriterPlan, file: &Path) -> Option<Self> {
         let env = TestEnv::on(Backend::Process)?;
         let programs = Programs::find(None, None).expect("they are there");

@@ -60,6 +60,9 @@ phrases! {
     "src/app/socket.rs" {
         OTHER_PROTOCOL = "use the replab that opened the lab";
     }
+    "src/model/commands/handover.rs" {
+        WRITES_MAY_BE_LOST = "writes may be lost";
+    }
     "src/app/socket/directory.rs" {
         OF_LAB = "of lab {}";
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use replab_model::NodeName;
+use replab_model::cluster::command::PowerAction;
 use replab_model::cluster::failover::election::PollAnswer;
 use replab_model::cluster::messages::OpOutput;
 use replab_pg::sql;
@@ -32,6 +33,7 @@ pub async fn fence_and_poll_positions(
     if let Some(old) = fence {
         op.steps
             .record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
+        op.record_halt(PowerAction::Kill, old);
         let killed = lab.runtime.kill(old).await;
         killed.map_err(|why| Failure::Other(format!("{old} could not be fenced, so no node was promoted: {why}")))?;
     }

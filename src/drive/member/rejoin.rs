@@ -439,7 +439,7 @@ impl<'a> RejoinRun<'a> {
         let lab = &self.op.lab;
         let node = self.node;
         lab.runtime.write_files(node, files).await?;
-        lab.runtime.start(node).await?;
+        self.op.launch(node).await?;
 
         let control = lab.refresh_control(node).await?;
         let read = match node::wait_until_ready(lab, node, &control).await {
@@ -551,6 +551,10 @@ impl<'a> RejoinRun<'a> {
             }
         };
 
+        if let Err(why) = self.op.require_no_later_halt(self.node) {
+            self.write_standby_config_files().await?;
+            return Err(why);
+        }
         self.rebuild_from_base_backup(remaining_data).await?;
         Ok((RejoinedBy::Rebuilt, fallback_reason))
     }
@@ -665,7 +669,7 @@ impl<'a> RejoinRun<'a> {
             "{node}: standby.signal, its own name and settings, primary_conninfo to {source}; started"
         ));
 
-        lab.runtime.start(node).await?;
+        self.op.launch(node).await?;
         let control = lab.refresh_control(node).await?;
         link::point_relays_at_node(lab, node).await?;
         node::wait_until_ready(lab, node, &control).await?;

@@ -10,8 +10,8 @@
 //! 2. **Election.** `poll_standbys` asks the standbys for their WAL positions, and `election` picks the most advanced.
 //!    Unless fencing is off, the old primary is *fenced* (killed) before the deciding poll, because the positions
 //!    aren't final while it can still send WAL.
-//! 3. **Promotion.** The winner gets the synchronous rule without its own name, which can weaken the rule, and is then
-//!    promoted. `promotion` makes it the lab's primary, and moves the writer and the heartbeat to it.
+//! 3. **Promotion.** The winner gets the synchronous rule without its own name (`carried_rule`), and is then promoted.
+//!    `promotion` makes it the lab's primary, and moves the writer and the heartbeat to it.
 //! 4. **Repointing.** The old primary's other standbys follow the winner. `late_standbys` repoints those that were
 //!    unreachable when they respond again.
 //!
@@ -23,10 +23,10 @@
 //!
 //! `allow-loss` accepts a single answer. An election without a quorum is *unsafe*: it has a `loss_risk`, which voids
 //! the guarantees in the ledger. `promotion_check` applies the same test to a manual promotion, which is also unsafe if
-//! another standby is ahead.
+//! another standby is ahead, or if the old primary is still running.
 //!
 //! An election considers only the current rule. After a rule change, it can have a quorum and still lose writes that
-//! the previous rule guaranteed (see `work/durability_guarantee.rs`).
+//! the previous rule guaranteed (see `work/durability_guarantee.rs`). The lab warns of that before and after it.
 //!
 //! # Invariants
 //!
@@ -41,6 +41,7 @@
 //! only s1 answers, so the election waits: s2 may be the only standby that confirmed some commit. After `thaw s2`, both
 //! answer. If s1 has more WAL, it is promoted with the rule `ANY 1 (s2)`, and s2 follows it.
 
+pub(crate) mod carried_rule;
 pub(crate) mod client_failover;
 pub mod detector;
 pub(crate) mod downtime;

@@ -188,6 +188,8 @@ pub enum OpOutput {
     },
     /// A standby was restarted or repointed, and doesn't stream yet.
     NotStreaming,
+    /// A standby was removed, but its slot on this upstream could not be dropped.
+    SlotLeft(NodeName),
     /// The change was made, but the command fails, because it has left standbys that can't stream.
     Incomplete {
         output: Box<Self>,

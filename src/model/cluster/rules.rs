@@ -28,7 +28,7 @@
 //!
 //! 1. Add a variant at the end of [`Rules`], and move `#[default]` to it. Recordings contain the variants' names, so
 //!    never rename or remove one.
-//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V4`, for example. Say in its
+//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V5`, for example. Say in its
 //!    comment what the lab did before.
 //! 3. Branch on that method, and keep the old code in the other branch.
 //! 4. Add a test that sends the same messages under the previous version and under today's, and asserts both outcomes.
@@ -46,8 +46,9 @@ pub enum Rules {
     ByEffect,
     V1,
     V2,
-    #[default]
     V3,
+    #[default]
+    V4,
 }
 
 impl Rules {
@@ -117,6 +118,28 @@ impl Rules {
     /// Whether a task waits for its drill's fault to show, and for its test's baseline. Before, it began at once.
     pub(crate) fn prepares_tasks(self) -> bool {
         self >= Self::V3
+    }
+
+    /// Whether a promotion beside a running primary is an unsafe election. Before, only the standbys' positions counted.
+    pub(crate) fn split_brain_is_unsafe(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether the `*` in a rule also stands for standbys that are silent or were just removed. Before, a manual
+    /// promotion ignored the silent ones, and every election ignored the removed ones.
+    pub(crate) fn wildcard_includes_absent_standbys(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether a failed `add` always takes its node off the list. Before, one that had already responded stayed.
+    pub(crate) fn forgets_failed_additions(self) -> bool {
+        self >= Self::V4
+    }
+
+    /// Whether overlapping commands take effect in the order in which they were given. Before, the one that ended last
+    /// won.
+    pub(crate) fn keeps_command_order(self) -> bool {
+        self >= Self::V4
     }
 }
 

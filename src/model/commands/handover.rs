@@ -10,6 +10,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, OpOutput};
 use crate::cluster::nodes::sample::{NodeState, Role};
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
+use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::{
     is_streaming, require_member, require_node, require_none_in_progress, require_promotable, require_running,
     require_stable_topology, require_up,
@@ -85,7 +86,9 @@ impl CommandHandler for HandoverCommand {
                 if let Some(ahead) = model.promotion_warning(node, |bytes| format!("{bytes} bytes")) {
                     model.log(EntryKind::StandbyAhead, Tone::Warn, ahead);
                 }
-                op.unsafe_election = model.promotion_loss_risk(node, None);
+                let split_brain = model.view().split_brain_risk(node);
+                op.unsafe_election = split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared.rules));
+                warn_of_earlier_rule(model, node);
             }
             Self::Switchover(node) => {
                 role_changes::warn_before_switchover(model, node);
@@ -108,10 +111,11 @@ impl CommandHandler for HandoverCommand {
                 if let OpOutput::Promoted { timeline, fork, names } = output {
                     promotion::record_promotion(model, node, *timeline, *fork, names);
                 }
-                return promotion::become_primary(model, node, ended.op.unsafe_election.clone());
+                let loss_risk = promotion::record_split_brain(model, node).or(ended.op.unsafe_election.clone());
+                return promotion::become_primary(model, node, loss_risk);
             }
             (Self::Fence(node), _) => {
-                model.set_node_state(node, NodeState::Exited(Some(137)));
+                model.set_node_state_after(ended.id, node, NodeState::Exited(Some(137)));
                 return on_fenced(model, node);
             }
             (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(handover)) => {
@@ -126,7 +130,8 @@ impl CommandHandler for HandoverCommand {
         match (self, ended.outcome) {
             (Self::Promote(n), OpOutput::Restore(output)) => restore::describe_copy_promotion(model, n, output),
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
-                model.describe_promotion(n, *timeline, *fork, names)
+                let (tone, text) = model.describe_promotion(n, *timeline, *fork, names);
+                (tone, text + &describe_loss_risk(ended.op.unsafe_election.as_ref()))
             }
             (_, OpOutput::HandedOver(handover)) => describe_handover(model, handover),
             (Self::Fence(n), _) => (Tone::Warn, describe_fence(model, n)),
@@ -331,26 +336,61 @@ fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) 
     let fork = handover
         .fork
         .map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
-    let (tone, rule) = match (handover.names.as_str(), previous_sync_rule_text(model)) {
-        ("", Some(rule)) => (
-            Tone::Warn,
-            format!("the rule {rule} lists no other standby and was removed: commits won't wait for a standby"),
-        ),
-        ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
-        (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),
-    };
+    let last = model.handovers.last();
+    let risk = last.and_then(|last| last.loss_risk.as_ref().or(last.earlier_rule_risk.as_ref()));
+    let (tone, rule) = describe_carried_rule(model, &handover.names);
 
-    (
-        tone,
-        format!("{name} is the primary on timeline {}{fork}; {rule}", handover.timeline),
-    )
+    let text = format!(
+        "{name} is the primary on timeline {}{fork}; {rule}{}",
+        handover.timeline,
+        describe_loss_risk(risk)
+    );
+    (if risk.is_some() { Tone::Warn } else { tone }, text)
 }
 
-/// The rule of the primary before the last handover, by its last sample.
-fn previous_sync_rule_text(model: Model) -> Option<String> {
-    let old = model.handovers.last()?.old.as_ref()?;
-    let names = &model.node(old)?.sample.as_ref()?.settings.synchronous_standby_names;
-    Some(names.trim().to_owned()).filter(|names| !names.is_empty())
+/// Compares the new primary's `synchronous_standby_names` with the rule from before.
+fn describe_carried_rule(model: Model, names: &str) -> (Tone, String) {
+    if let Some(earlier) = model.weakened_rule().map(SyncRule::to_setting_value) {
+        let text = if names.is_empty() {
+            format!("the rule {earlier} lists no other standby and was removed: commits won't wait for a standby")
+        } else {
+            format!("the rule was weakened from {earlier} to {names}, because too few of its standbys are left")
+        };
+        return (Tone::Warn, text);
+    }
+    if names.is_empty() {
+        return (Tone::Plain, "there is no synchronous rule".to_owned());
+    }
+
+    let has_spare =
+        |rule: &SyncRule| rule.has_wildcard() || rule.names().len() > rule.required_confirmations() as usize;
+    let had_spare = model.rule_before_promotion.as_ref().is_some_and(has_spare);
+    if had_spare && !model.primary_sync_rule().as_ref().is_some_and(has_spare) {
+        return (
+            Tone::Warn,
+            format!("the rule was carried over: {names}, with no spare standby left"),
+        );
+    }
+    (Tone::Good, format!("the rule was carried over: {names}"))
+}
+
+/// The sentence that ends the result of a promotion with this risk.
+fn describe_loss_risk(risk: Option<&String>) -> String {
+    risk.map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"))
+}
+
+/// Warns if a standby that is about to be promoted may be missing writes that an earlier rule guaranteed.
+fn warn_of_earlier_rule(model: &mut ModelMut, name: &NodeName) {
+    if let Some(standby) = model.node(name).filter(|node| node.is_standby())
+        && let Some(sample) = &standby.sample
+        && let Some(why) = model.view().earlier_rule_risk(name, sample.wal)
+    {
+        model.log(
+            EntryKind::RiskyRoleChange,
+            Tone::Warn,
+            format!("acknowledged writes may be lost: {why}"),
+        );
+    }
 }
 
 fn describe_fence(model: Model, name: &NodeName) -> String {

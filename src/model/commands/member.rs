@@ -96,7 +96,12 @@ impl CommandHandler for MemberCommand {
 
     fn on_failure(&self, model: &mut ModelMut) {
         if let Self::Add { name, .. } | Self::AddFresh(name) | Self::AddEmpty(name) = self {
-            model.nodes.retain(|n| n.name != *name || n.sample.is_some());
+            // `drive` has removed the node again, but its slot may be left.
+            let always = model.shared.rules.forgets_failed_additions();
+            model
+                .nodes
+                .retain(|n| n.name != *name || (n.sample.is_some() && !always));
+            model.removed_nodes.insert(name.clone());
         }
     }
 
@@ -104,9 +109,9 @@ impl CommandHandler for MemberCommand {
         match self {
             Self::Follow { standby, upstream } => roles::set_upstream(model, standby, Some(upstream)),
             Self::FollowAll(upstream) => follow::on_followed_all(model, upstream, ended.outcome, ended.op),
-            Self::Rejoin { node, .. } => rejoin::on_rejoined(model, node, ended.outcome),
+            Self::Rejoin { node, .. } => rejoin::on_rejoined(model, ended.id, node, ended.outcome),
             Self::Add { name, .. } | Self::AddFresh(name) => {
-                model.set_node_state(name, NodeState::Running);
+                model.set_node_state_after(ended.id, name, NodeState::Running);
                 if let Some(node) = model.node_mut(name) {
                     node.phase = None;
                 }
@@ -141,6 +146,13 @@ impl CommandHandler for MemberCommand {
                 Tone::Good,
                 format!("{n} has an empty data directory and no server: fill it in `replab shell {n}`"),
             ),
+            (Self::Remove(n), OpOutput::SlotLeft(upstream)) => {
+                let text = format!(
+                    "{n} and its data were removed, but its slot on {upstream} could not be dropped. It keeps WAL \
+                     there: once {upstream} is responding, `why` shows how to drop it"
+                );
+                (Tone::Warn, text)
+            }
             (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data were removed")),
         }
     }
@@ -189,6 +201,12 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
         model.reported_waiting = 0;
     }
 
+    let has_wildcard = model.primary_sync_rule().is_some_and(|rule| rule.has_wildcard());
+    if has_wildcard && model.shared.rules.wildcard_includes_absent_standbys() {
+        model.rule_coverage.record_membership_change();
+    }
+
+    model.removed_nodes.insert(name.clone());
     model.nodes.retain(|n| n.name != *name);
     model.shared.links.remove_faults_of_node(name);
     model.shared.regions.forget(name);

@@ -65,11 +65,15 @@ impl CommandHandler for NodeCommand {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
-            Self::PowerAction(PowerAction::Kill, n) => model.set_node_state(n, NodeState::Exited(Some(137))),
-            Self::PowerAction(PowerAction::Stop, n) => model.set_node_state(n, NodeState::Exited(Some(0))),
-            Self::PowerAction(PowerAction::Freeze, n) => model.set_node_state(n, NodeState::Frozen),
+            Self::PowerAction(PowerAction::Kill, n) => {
+                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(137)))
+            }
+            Self::PowerAction(PowerAction::Stop, n) => {
+                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(0)))
+            }
+            Self::PowerAction(PowerAction::Freeze, n) => model.set_node_state_after(ended.id, n, NodeState::Frozen),
             Self::PowerAction(PowerAction::Start | PowerAction::Restart | PowerAction::Thaw, n) | Self::Raise(n) => {
-                model.set_node_state(n, NodeState::Running);
+                model.set_node_state_after(ended.id, n, NodeState::Running);
                 model.heartbeat_since = model.shared.now;
             }
             Self::PauseReplay(n) => set_replay_paused(model, n, true),

@@ -1,7 +1,7 @@
 //! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a
-//! command wrongly, the command waits for the next sample.
+//! command wrongly, the command waits for the next sample. It also waits for an earlier command that would undo it.
 
-use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::command::{Command, CommandOrigin, HandoverCommand, MemberCommand, PrimaryEffect, RuleCommand};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
@@ -34,7 +34,7 @@ pub fn start_or_defer_command(
     origin: CommandOrigin,
 ) -> Result<Accepted, String> {
     let verdict = admit_by_latest_samples(model.view(), &command);
-    if must_wait_for_sample(model.view(), &command, &verdict) {
+    if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), &command) {
         let id = model.shared.next_op_id();
         let op = Op {
             deferred: true,
@@ -56,7 +56,37 @@ fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationRes
     (verdict.is_err() || command.facts().is_rejoin() || is_for_old_primary) && needs_fresh_sample(model, command)
 }
 
-/// Starts or refuses the deferred commands whose sample has arrived.
+/// Whether the command is deferred until one that is in progress has ended. Faults never wait: `drive/halts.rs` keeps
+/// an earlier command from undoing those.
+fn must_wait_for_earlier(model: Model, command: &Command) -> bool {
+    // An election may wait indefinitely, and Patroni orders its own changes.
+    if !model.shared.rules.keeps_command_order() || model.waiting_election().is_some() || model.patroni.is_some() {
+        return false;
+    }
+    model.active_commands().any(|earlier| depends_on(command, earlier))
+}
+
+/// Whether running both commands at once could lose the effect of either.
+fn depends_on(later: &Command, earlier: &Command) -> bool {
+    let sets_rule = |command: &Command| matches!(command, Command::Rule(RuleCommand::Sync(_)));
+    let facts = earlier.facts();
+    let is_handover = facts.primary_effect == PrimaryEffect::Changes;
+
+    if sets_rule(later) {
+        is_handover || sets_rule(earlier)
+    } else if let Command::Handover(HandoverCommand::Switchover(_)) = later {
+        sets_rule(earlier)
+    } else if let Command::Member(MemberCommand::Follow { standby: node, .. } | MemberCommand::Remove(node)) = later {
+        let is_repointing = (facts.repoints || facts.is_rejoin()) && facts.names.first() == Some(node);
+        is_handover || is_repointing || facts.repoints_all()
+    } else if let Command::Member(MemberCommand::FollowAll(_)) = later {
+        is_handover || facts.repoints
+    } else {
+        false
+    }
+}
+
+/// Starts or refuses the deferred commands that have nothing left to wait for.
 pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
     let waiting: Vec<OpId> = model
         .shared
@@ -74,7 +104,7 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
 
         let Some(command) = op.command.clone() else { continue };
         let verdict = admit_by_latest_samples(model.view(), &command);
-        if must_wait_for_sample(model.view(), &command, &verdict) {
+        if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), &command) {
             model.shared.ops.insert(id, op);
             continue;
         }

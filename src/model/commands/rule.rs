@@ -46,8 +46,8 @@ impl CommandHandler for RuleCommand {
         if let OpOutput::Rule { names } = ended.outcome {
             record_applied_sync_rule(model, names);
             // From now on, even an empty rule is the user's choice.
-            for node in &mut model.nodes {
-                node.progress.lost_rule = None;
+            if model.write_target_name() == model.primary.as_ref() {
+                model.rule_before_promotion = None;
             }
         }
         Vec::new()

@@ -41,6 +41,9 @@ pub struct Diagnosis {
     pub inspect: Vec<ShellLine>,
     /// The lab's own command that fixes it.
     pub lab_command: Option<String>,
+    /// The lab command that replaces a failed primary instead of repairing it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lab_alternative: Option<String>,
     /// What kind of step `fix` is.
     #[serde(skip)]
     pub remedy: Remedy,
@@ -62,10 +65,24 @@ impl Diagnosis {
                 );
             }
         }
-        if let Some(command) = &self.lab_command {
-            text += &format!(" In the lab: `{command}`.");
+        let commands = joined(self.lab_commands().map(|command| format!("`{command}`")), " or ");
+        if !commands.is_empty() {
+            text += &format!(" In the lab: {commands}.");
         }
         text
+    }
+
+    /// The lab commands to choose from.
+    pub fn lab_commands(&self) -> impl Iterator<Item = &String> {
+        self.lab_command.iter().chain(&self.lab_alternative)
+    }
+
+    /// Sets the lab command, and leaves the real commands as they are.
+    pub(super) fn in_the_lab(self, command: Option<impl Into<Command>>) -> Self {
+        Self {
+            lab_command: command.map(|command| command.into().to_string()),
+            ..self
+        }
     }
 
     pub(super) fn quoting(self, error: Option<&LoggedError>) -> Self {
@@ -117,15 +134,13 @@ impl Model<'_> {
             diagnosis.inspect.push(ShellLine::new(&finding.node.name, script));
         }
 
-        let would_run = |text: &str| {
-            let Ok(command) = text.parse::<Command>() else {
-                return false;
-            };
-            admit::check_task_allows(self.shared, &command).is_ok()
-                && admit::admit_by_latest_samples(self, &command).is_ok()
-        };
-        diagnosis.lab_command.take_if(|text| !would_run(text));
+        self.choose_lab_commands(finding, &mut diagnosis);
         diagnosis
+    }
+
+    /// Whether the lab would accept a command now.
+    pub(super) fn would_accept(self, command: &Command) -> bool {
+        admit::check_task_allows(self.shared, command).is_ok() && admit::admit_by_latest_samples(self, command).is_ok()
     }
 
     /// The line of `sh` that shows a finding whose cause has no better one.
@@ -171,6 +186,10 @@ impl Model<'_> {
             Cause::PublisherWait(wait) => explain_wait(finding.peer.unwrap_or(name), wait),
             Cause::Lock(lock) => commits::explain_lock(name, lock),
             Cause::Command(command) => explained("command", format!("`{command}` is in progress.")),
+            Cause::LinkFault if finding.symptom == Symptom::NoWrites => {
+                let text = format!("The link between the clients and {name} has a fault.");
+                explained("link-fault", text).fixed_by(self, Command::HEAL)
+            }
             Cause::LinkFault => explained("link-fault", format!("The link between {name} and {peer} has a fault."))
                 .quoting(connection_error)
                 .fixed_by(self, Command::HEAL),
@@ -187,6 +206,7 @@ impl Model<'_> {
                 "killed",
                 "It was killed with SIGKILL, so it couldn't log anything.",
             ),
+            Cause::Gone => self.explain_removed_container(name),
             Cause::Frozen => explained(
                 "frozen",
                 "Its processes are stopped, but its connections are still open.",
@@ -210,6 +230,16 @@ impl Model<'_> {
             Cause::Explained(diagnosis) => Diagnosis::clone(diagnosis),
             Cause::Unknown => self.explain_symptom(finding),
         }
+    }
+
+    fn explain_removed_container(self, name: &NodeName) -> Diagnosis {
+        let next_step = if self.primary.as_ref() == Some(name) {
+            "A standby has to replace it. Without one, `reset` starts a new, empty cluster.".to_owned()
+        } else {
+            format!("After `remove {name}`, `add {name}` creates a new standby.")
+        };
+        let text = format!("Its container was removed, and its data with it. {next_step}");
+        explained("container-removed", text).in_the_lab(Some(MemberCommand::Remove(name.clone())))
     }
 
     /// Explains a server that ends or has ended without an error. A former primary must not simply be started.

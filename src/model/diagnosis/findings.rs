@@ -57,6 +57,8 @@ pub enum Cause<'a> {
     PeerUnavailable,
     ShutDown(&'a ShutdownRequest),
     Killed,
+    /// Another program has removed its container.
+    Gone,
     Frozen,
     Shutdown(ShutdownCause),
     /// It has been a primary, or has followed another one.
@@ -140,6 +142,8 @@ pub enum FailoverObstacle<'a> {
     NoCandidate,
     /// An election would wait for standbys that don't answer.
     Election,
+    /// Only an election with `allow-loss` would go ahead without them.
+    NoQuorum,
     PatroniPaused,
     Watchdog,
     /// A member has published this address for its REST API.

@@ -98,8 +98,12 @@ impl<'a> Model<'a> {
             self.check_client_errors(node, &mut found);
             server::check_inspections(node, &mut found);
         }
+        self.check_failover_loss(node, &mut found);
         self.check_restore(node, &mut found);
         self.check_archive_coverage(node, &mut found);
+        if answers {
+            archive::check_unused_command(node, &mut found);
+        }
         found
     }
 
@@ -164,7 +168,7 @@ impl<'a> Model<'a> {
         if let Cause::Paused(_) = finding.cause {
             return !finding.node.is_restored;
         }
-        if finding.symptom == Symptom::SubscriberAhead {
+        if matches!(finding.symptom, Symptom::SubscriberAhead | Symptom::ArchiveWillFail) {
             return !self.faults().is_empty();
         }
         if matches!(finding.cause, Cause::Rule | Cause::Failover(_)) && finding.symptom != Symptom::CannotLead {

@@ -45,6 +45,11 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
         Observation::Node(name, NodeObservation::Sample(sample)) => return on_sample(model, &name, *sample),
         Observation::Node(name, NodeObservation::Unreachable(why)) => on_unreachable(model, &name, why),
         Observation::Node(name, NodeObservation::State(state)) => lifecycle::on_state_change(model, &name, state),
+        Observation::Node(name, NodeObservation::Removed) => {
+            if let Some(node) = model.node_mut(&name) {
+                node.is_gone = true;
+            }
+        }
         Observation::Node(name, NodeObservation::OutOfMemory(limit)) => {
             let text = format!(
                 "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. Lower \

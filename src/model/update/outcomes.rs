@@ -50,8 +50,13 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             }
         }
         Ok(output) => Ok(output),
-        Err(error) => Err(explain_failure(model.view(), &op, error)),
+        Err(error) => {
+            // The explanation must not advise the command that has just failed.
+            record_attempt(model, &op, true);
+            Err(explain_failure(model.view(), &op, error))
+        }
     };
+    record_attempt(model, &op, result.is_err() || incomplete.is_some());
     let outcome = OpOutcome { result, steps };
 
     let failure = match &outcome.result {
@@ -109,6 +114,17 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             }
             effects
         }
+    }
+}
+
+/// Remembers a failed command, so that it isn't advised again. Any change to the cluster may have removed the cause.
+fn record_attempt(model: &mut ModelMut, op: &Op, has_failed: bool) {
+    let Some(command) = &op.command else { return };
+    if has_failed {
+        model.failed_commands.retain(|(_, failed)| failed != command);
+        model.group.failed_commands.push((model.shared.now, command.clone()));
+    } else if !command.facts().read_only {
+        model.failed_commands.clear();
     }
 }
 

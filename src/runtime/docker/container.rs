@@ -20,7 +20,8 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::{Engine, podman_version};
 use super::failure::{
-    Cause as _, ErrorContext as _, engine_error_message, is_refusal, none_if_not_found, runtime_error, timeout_error,
+    Cause as _, ErrorContext as _, engine_error_message, is_not_found, is_refusal, none_if_not_found, runtime_error,
+    timeout_error,
 };
 use super::labels::Labels;
 use crate::Result;
@@ -116,6 +117,7 @@ impl Container {
     pub(super) async fn signal_if_running(&self, signal_name: &str) -> Result<bool> {
         let options = KillContainerOptionsBuilder::new().signal(signal_name).build();
         match self.docker.kill_container(&self.id, Some(options)).await {
+            Err(err) if is_not_found(&err) => Ok(false),
             Err(err) if is_refusal(&err) && self.is_down_soon().await => Ok(false),
             sent => sent.map(|()| true).failed(&self.what),
         }

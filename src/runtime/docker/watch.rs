@@ -180,6 +180,10 @@ impl EngineWatch {
         };
         if action == "destroy" || action == "remove" {
             self.followers.remove(&id);
+            // The lab forgets a node before it removes its container.
+            if self.nodes.get_if_in_container(&name, &id).is_some() {
+                self.events.send(RuntimeEvent::Removed(name.clone())).await;
+            }
         }
         self.report_state(&name, &id, state, action == "start").await;
     }

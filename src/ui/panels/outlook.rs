@@ -83,6 +83,11 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
             let short = "a failover would wait for standbys".to_owned();
             ([long, short], theme.bad)
         }
+        Takeover::By { node, .. } if !primary.is_responding() && model.takeover_risk().is_some() => {
+            let long = format!("a failover to {node} could lose synchronous writes");
+            let short = "a failover could lose writes".to_owned();
+            ([long, short], theme.bad)
+        }
         // What the primary wrote after its last sample isn't known.
         Takeover::By { node, .. } if !primary.is_responding() => {
             let short = format!("a failover would promote {node}");

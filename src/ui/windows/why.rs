@@ -158,9 +158,9 @@ fn finding_lines(finding: &Diagnosis, (mark, style): (&str, Style), width: usize
         }
     }
 
-    if let Some(command) = &finding.lab_command {
+    for (label, command) in ["In the lab: ", "Or: "].into_iter().zip(finding.lab_commands()) {
         let spans = [
-            Span::styled("In the lab: ", theme.strong),
+            Span::styled(label, theme.strong),
             Span::styled(format!(":{command}"), theme.key),
         ];
         lines.extend(prose::wrap_spans(&spans, width, 2));

@@ -67,6 +67,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
             }
         }
 
+        lab.command_ok("kill s1");
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8)]), wanted, "caught up: {caught_up}");
         let why = if caught_up {

@@ -50,9 +50,9 @@ fn commits_wait_for_no_primary() {
 #[test]
 fn unknown_name_blocks_nothing_if_enough_others_confirm() {
     let mut lab = Lab::with(None);
-    lab.command("sync any 1 (s1, nobody)");
+    lab.command_ok("sync any 1 (s1, nobody)");
     assert_eq!(lab.tones(&EntryKind::UnknownNameInRule), [Tone::Warn; 1]);
-    lab.command("sync any 2 (s1, nobody)");
+    lab.command_ok("sync any 2 (s1, nobody)");
     assert_eq!(lab.tones(&EntryKind::UnknownNameInRule), [Tone::Warn; 2]);
     lab.command("sync first 1 (p)");
     assert_eq!(lab.tones(&EntryKind::UnknownNameInRule), [Tone::Warn; 3]);

@@ -82,7 +82,7 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
             "z",
             "replay pause s1",
         ),
-        (models::busy(), " z resume s2 ", "z", "replay resume s2"),
+        (models::busy(), " B heal all  z resume s2 ", "z", "replay resume s2"),
         (models::killed(), " O failover ", "O", "failover"),
         (orphaned(), " F repoint s2 ", "F\n", "follow s2 s1"),
         (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
@@ -445,7 +445,11 @@ fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
     lab.state("s1", NodeState::Frozen);
     lab.state("p", NodeState::Exited(None));
 
-    assert_shows(&lab.model, &view(), &["O failover", "f thaw s1"]);
+    assert_shows(&lab.model, &view(), &["f thaw s1"]);
+    assert!(
+        !key_line(&lab.model, &view(), (160, 45)).contains("O failover"),
+        "it would fail without s1"
+    );
     let thaw = Intent::Command("thaw s1".parse().unwrap());
     assert_eq!(press(&mut view(), &lab.model, Key::Char('f')), [thaw]);
 }

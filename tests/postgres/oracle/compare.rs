@@ -371,6 +371,7 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
 fn claims_blocked_commits(sentence: &str) -> bool {
     let sentence = sentence.trim().to_ascii_lowercase();
     !sentence.starts_with("if ")
+        && !sentence.contains("no commit waits")
         && ["commits wait", "commits will wait", "no commit", "nothing can commit"]
             .iter()
             .any(|part| sentence.contains(part))

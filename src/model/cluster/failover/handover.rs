@@ -89,6 +89,9 @@ pub struct Handover {
     pub cancelled: bool,
     /// Why the new primary may lack writes under a durability guarantee, if so.
     pub loss_risk: Option<String>,
+    /// Why it may lack writes that an earlier rule guaranteed, if so. That doesn't make the election unsafe.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_rule_risk: Option<String>,
     /// The unlogged tables, which are empty on the new primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlogged_tables: Vec<String>,

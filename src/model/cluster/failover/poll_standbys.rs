@@ -10,7 +10,6 @@ use crate::cluster::failover::promotion::prepare_writer;
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::sample::NodeState;
-use crate::cluster::replication::sync_rule::SyncRule;
 use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::text::{joined, singular_or_plural};
 use crate::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
@@ -379,15 +378,7 @@ pub fn on_poll_result(
             Ok(fence_and_poll(model, id))
         }
         ElectionResult::Elected { node, loss_risk } => {
-            let tone = if loss_risk.is_some() { Tone::Warn } else { Tone::Plain };
-            model.add_entry(
-                JournalEntry::new(
-                    EntryKind::Elected,
-                    tone,
-                    describe_election(model.view(), answers, &node, loss_risk.as_deref()),
-                )
-                .with_steps(steps),
-            );
+            report_election(model, id, answers, &node, loss_risk.as_deref(), steps);
             Ok(promote_elected_standby(model, id, node, loss_risk))
         }
     }
@@ -446,29 +437,11 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
 
     let action = Action::Failover {
         standbys,
-        rule: sync_rule_for_next_primary(model.view(), &node),
+        rule: model.rule_for_next_primary(&node, None),
         node,
     };
     effects.push(Effect::Run(id, action));
     effects
-}
-
-/// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
-fn sync_rule_for_next_primary(model: Model, node: &NodeName) -> Option<SyncRule> {
-    let rule = model.primary_sync_rule()?;
-    let application_name = model.node(node)?.application_name();
-    let is_shared = model
-        .nodes
-        .iter()
-        .any(|n| n.name != *node && n.is_standby() && n.connects_as(application_name));
-    let rule = if is_shared {
-        rule
-    } else {
-        rule.without(application_name)
-    };
-
-    let has_rule_already = model.node(node).and_then(Node::sync_rule_text) == Some(&rule.to_setting_value());
-    if has_rule_already { None } else { Some(rule) }
 }
 
 /// The action that carries out a switchover.
@@ -478,7 +451,7 @@ pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action 
         .map(|n| n.name.clone())
         .filter(|n| *n != node)
         .collect();
-    let rule = sync_rule_for_next_primary(model, &node);
+    let rule = model.rule_for_next_primary(&node, Some(&old));
     Action::Switchover {
         old,
         node,
@@ -514,6 +487,27 @@ fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, who
             "the election is waiting for {whom}: {progress_text}; without them acknowledged writes could be lost{hint}"
         );
         model.log(EntryKind::ElectionWaits, Tone::Warn, text);
+    }
+}
+
+/// Logs the winner of an election, with a warning if it may be missing acknowledged writes.
+fn report_election(
+    model: &mut ModelMut,
+    id: OpId,
+    answers: &[PollAnswer],
+    node: &NodeName,
+    loss_risk: Option<&str>,
+    steps: Vec<ExactStep>,
+) {
+    let winner = answers.iter().find(|answer| answer.node == *node);
+    let earlier_rule_risk = winner.and_then(|winner| model.view().earlier_rule_risk(node, winner.wal));
+    let risk = loss_risk.or(earlier_rule_risk.as_deref());
+
+    let tone = if risk.is_some() { Tone::Warn } else { Tone::Plain };
+    let text = describe_election(model.view(), answers, node, risk);
+    model.add_entry(JournalEntry::new(EntryKind::Elected, tone, text).with_steps(steps));
+    if let Some(handover) = model.handover_mut(id) {
+        handover.earlier_rule_risk = earlier_rule_risk;
     }
 }
 

@@ -123,10 +123,34 @@ fn carry_over_guarantees(model: &mut ModelMut, name: &NodeName, mut loss_risk: O
     }
 }
 
+/// Call this before a manually promoted node becomes the lab's primary. If the old primary is still running, its other
+/// standbys can confirm writes that the promoted node will never get. Returns that as the promotion's loss risk.
+pub(crate) fn record_split_brain(model: &mut ModelMut, promoted: &NodeName) -> Option<String> {
+    let why = model.view().split_brain_risk(promoted)?;
+    model.ledger.record_split_brain(&why);
+    Some(why)
+}
+
+impl Model<'_> {
+    /// Describes the split brain that promoting this node causes. None if the primary isn't running.
+    pub(crate) fn split_brain_risk(self, promoted: &NodeName) -> Option<String> {
+        let old = self.primary_node()?;
+        let is_rival = old.name != *promoted && old.is_running() && old.is_primary();
+        if !is_rival || !self.shared.rules.split_brain_is_unsafe() {
+            return None;
+        }
+        Some(format!(
+            "{promoted} was promoted while {} was still a primary (split brain)",
+            old.name
+        ))
+    }
+}
+
 /// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,
 /// if so.
 pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     model.sampled_rule = None;
+    model.remember_rule_before_promotion();
     carry_over_guarantees(model, name, loss_risk);
 
     let previous_target = model.write_target_name().cloned();

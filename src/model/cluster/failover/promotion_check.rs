@@ -3,6 +3,7 @@
 
 use crate::cluster::failover::election::{Election, PollAnswer};
 use crate::cluster::journal::Tone;
+use crate::cluster::rules::Rules;
 use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Node, NodeName, Stamp};
@@ -104,6 +105,7 @@ impl Group {
         &self,
         chosen: &NodeName,
         standby_position: Option<&PollAnswer>,
+        rules: Rules,
     ) -> Option<String> {
         let promoted = self.node(chosen)?;
         if let Some(primary) = &self.primary
@@ -141,7 +143,12 @@ impl Group {
         };
 
         let answers: Vec<PollAnswer> = self.nodes.iter().filter_map(answer).collect();
-        let standbys: Vec<NodeName> = answers.iter().map(|a| a.node.clone()).collect();
+        let counts = |n: &&Node| {
+            let has_answered = answers.iter().any(|a| a.node == n.name);
+            let is_candidate = n.is_standby() && !self.has_other_history_than_primary(n);
+            has_answered || (is_candidate && rules.wildcard_includes_absent_standbys())
+        };
+        let standbys: Vec<NodeName> = self.nodes.iter().filter(counts).map(|n| n.name.clone()).collect();
         let rule = self.sync_rule_without_primary();
         Election {
             rule: rule.as_ref(),

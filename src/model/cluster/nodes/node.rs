@@ -14,7 +14,7 @@ use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::standby_settings::Shortfall;
 use crate::cluster::symptom::OngoingSymptom;
 use crate::vocabulary::error_report::ErrorReport;
-use crate::{Group, Lsn, NodeName, Stamp};
+use crate::{Group, Lsn, NodeName, OpId, Stamp};
 
 /// A line of a server's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +62,12 @@ pub struct Node {
     /// The state of its container or processes.
     pub state: NodeState,
     pub state_since: Stamp,
+    /// The latest operation whose result has set `state`.
+    #[serde(default)]
+    pub state_set_by: Option<OpId>,
+    /// Whether another program has removed its container, and so its data.
+    #[serde(default)]
+    pub is_gone: bool,
     /// The last successful sample.
     pub sample: Option<Sample>,
     /// When the last successful sample arrived.
@@ -147,6 +153,8 @@ impl Node {
             commanded_at: None,
             state: NodeState::Created,
             state_since: Stamp(0),
+            state_set_by: None,
+            is_gone: false,
             sample: None,
             sampled_at: None,
             previous_position: None,
@@ -207,6 +215,11 @@ impl Node {
     /// Whether it was stopped or killed, or has crashed.
     pub fn is_down(&self) -> bool {
         matches!(self.state, NodeState::Exited(_))
+    }
+
+    /// Whether it is down, frozen, or has missed more than one sample.
+    pub fn has_failed(&self) -> bool {
+        self.is_down() || self.is_frozen() || self.reported.unreachable
     }
 
     /// Whether its last sample shows a primary, and it is no restored copy; see also [`Node::is_primary_now`].

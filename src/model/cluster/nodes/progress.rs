@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::archive::segment::SEGMENT_BYTES;
 use crate::cluster::nodes::inspection::{Inspection, Wait};
-use crate::cluster::nodes::sample::{LockWait, Role, Sample, WaitingCommit};
+use crate::cluster::nodes::sample::{LockWait, Sample, WaitingCommit};
 use crate::cluster::rules::expects_inspections;
-use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
+use crate::{Lsn, ModelMut, Node, NodeName, Stamp};
 
 /// The end of the WAL may be in the middle of a record, which nobody can replay or decode until the rest is written. So a
 /// gap of one page means nothing.
@@ -41,8 +41,6 @@ pub struct Progress {
     lock_wait: Option<(Stamp, LockWait)>,
     /// Why the last inspection failed.
     pub(crate) inspection_error: Option<String>,
-    /// The `synchronous_standby_names` of the primary that it has replaced, for as long as it has had none itself.
-    pub(crate) lost_rule: Option<String>,
     /// Whether it has ever been seen with a subscription.
     pub(crate) has_subscribed: bool,
     /// The last inspection, and when it arrived. None in the recordings of released versions.
@@ -153,7 +151,6 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Opt
     let statement_age_us = node.longest_waiting_commit().map(|commit| commit.age_us);
     let previous_age_us = previous.and_then(|old| old.waiting.iter().map(|commit| commit.age_us).max());
     let flushed = sample.flushed;
-    let lost_rule = lost_rule(model.group, node, previous);
     let has_subscription = !node.subscriptions().is_empty();
 
     // The upstream learns of replay only with the standby's next reply, so the standby's own position counts.
@@ -173,7 +170,6 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Opt
         progress.replay_stalled_since = None;
     }
 
-    progress.lost_rule = lost_rule;
     progress.has_subscribed |= has_subscription;
 
     let is_other_process = waiting_pid != progress.waiting_commit.map(|(pid, _)| pid);
@@ -190,22 +186,6 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Opt
         progress.lag = None;
         progress.unreplayed.clear();
     }
-}
-
-/// The new value of [`Progress::lost_rule`].
-fn lost_rule(group: &Group, node: &Node, previous: Option<&Sample>) -> Option<String> {
-    if !node.is_primary() || !node.sync_rule_text()?.is_empty() {
-        return None;
-    }
-
-    let previous = previous?;
-    if previous.role == Role::Primary {
-        return node.progress.lost_rule.clone();
-    }
-
-    let source = previous.setup.as_ref()?.source.as_ref()?;
-    let rule = group.node(source.peer.node.as_ref()?)?.sync_rule_text()?;
-    (!rule.is_empty()).then(|| rule.to_owned())
 }
 
 impl Progress {

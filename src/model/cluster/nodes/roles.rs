@@ -323,7 +323,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
 
     let loss_risk = match &model.primary {
         Some(old) if seen.diverged => Some(format!("{name} has diverged from {old}")),
-        Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position)),
+        Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position), model.shared.rules),
         None => Some(format!("{name} became the primary without an election")),
     };
 
@@ -339,6 +339,13 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
 
     let fork = node.setup().and_then(|s| s.fork);
     let (tone, text) = model.describe_promotion(name, timeline, fork, node.sync_rule_text().unwrap_or_default());
+    // A server that was just stopped in a shell may still count as running, but it no longer answers.
+    let is_old_primary_writable = model.primary_node().is_some_and(Node::accepts_writes);
+    let loss_risk = if is_old_primary_writable {
+        promotion::record_split_brain(model, name).or(loss_risk)
+    } else {
+        loss_risk
+    };
     let risk = loss_risk
         .as_ref()
         .map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));

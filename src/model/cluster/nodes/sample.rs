@@ -346,6 +346,8 @@ pub enum NodeObservation {
     Log(Vec<LogLine>),
     /// It reached its memory limit, in megabytes, and the kernel killed one of its processes.
     OutOfMemory(u32),
+    /// Another program has removed its container.
+    Removed,
     /// It listens on another port than before, because another program uses the old one.
     #[serde(rename = "Moved")]
     PortChanged {

@@ -53,12 +53,16 @@ impl SyncRule {
         self.names().iter().any(|n| n == "*" || n.eq_ignore_ascii_case(name))
     }
 
-    /// The rule without one name: `Off` if no name is left, and never asking for more standbys than are left.
-    #[must_use]
-    pub fn without(&self, name: &str) -> Self {
-        match self.effective_on(name) {
-            Self::First(k, rest) if !rest.is_empty() => Self::First(k.min(rest.len() as u32), rest),
-            Self::Any(k, rest) if !rest.is_empty() => Self::Any(k.min(rest.len() as u32), rest),
+    /// Whether it lists `*`, which matches every standby.
+    pub(crate) fn has_wildcard(&self) -> bool {
+        self.names().iter().any(|name| name == "*")
+    }
+
+    /// A rule of the same kind that waits for `required` of these names. It is `Off` if that number is 0.
+    pub(crate) fn with_list(&self, required: u32, names: Vec<String>) -> Self {
+        match self {
+            Self::First(..) if required > 0 => Self::First(required, names),
+            Self::Any(..) if required > 0 => Self::Any(required, names),
             Self::Off | Self::First(..) | Self::Any(..) => Self::Off,
         }
     }

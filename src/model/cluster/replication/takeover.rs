@@ -25,6 +25,25 @@ pub enum Takeover {
 }
 
 impl Model<'_> {
+    /// Why promoting `node`, which has the WAL up to `position`, could lose synchronously acknowledged writes even with
+    /// a quorum. None if it has all that earlier rules guaranteed.
+    pub(crate) fn earlier_rule_risk(self, node: &NodeName, position: Lsn) -> Option<String> {
+        let is_at_risk = self.patroni.is_none() && self.rule_coverage.may_miss_earlier_writes(position);
+        is_at_risk.then(|| format!("{node} is missing WAL that was written under an earlier synchronous rule"))
+    }
+
+    /// Why a failover that began now could lose synchronously acknowledged writes, although it would have a quorum.
+    pub fn takeover_risk(self) -> Option<String> {
+        // This runs on every tick, and usually no standby can be at risk.
+        if !self.rule_coverage.may_miss_earlier_writes(Lsn(0)) {
+            return None;
+        }
+        let Takeover::By { node, .. } = self.takeover()? else {
+            return None;
+        };
+        self.earlier_rule_risk(&node, self.node(&node)?.sample.as_ref()?.wal)
+    }
+
     /// What a failover would do now; None without a primary or a standby.
     pub fn takeover(self) -> Option<Takeover> {
         let primary = self.primary_node()?;

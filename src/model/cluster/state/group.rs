@@ -1,10 +1,11 @@
 //! A group: the nodes of one WAL history, with their rule, their clients and their ledger.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::archive::Archive;
+use crate::cluster::command::Command;
 use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::{Handover, Timeline};
 use crate::cluster::failover::{downtime, lineage};
@@ -21,7 +22,7 @@ use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::verdict::Verification;
 use crate::cluster::work::{durability_guarantee, readers};
 use crate::diagnosis::incident::IncidentLog;
-use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp, Writer};
+use crate::{LabStage, Model, ModelMut, Node, NodeName, OpId, Stamp, Writer};
 
 /// A replication group: the nodes that share one WAL history, and their clients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -55,6 +56,15 @@ pub struct Group {
     pub sampled_rule: Option<String>,
     /// Whether the rule now in force covers what earlier rules guaranteed.
     pub rule_coverage: durability_guarantee::RuleCoverage,
+    /// The strongest rule that a former primary has had since the user last set one.
+    #[serde(default)]
+    pub rule_before_promotion: Option<SyncRule>,
+    /// The nodes that `remove` has removed. Their slots may still exist.
+    #[serde(default)]
+    pub removed_nodes: BTreeSet<NodeName>,
+    /// The commands that have failed since the last change to the cluster, and when.
+    #[serde(default)]
+    pub failed_commands: Vec<(Stamp, Command)>,
     /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which
     /// guarantees ended with that is in the ledger.
     pub unsafe_election: Option<String>,
@@ -204,6 +214,16 @@ impl<'a> Model<'a> {
 }
 
 impl ModelMut<'_> {
+    /// Records the state in which an operation has left a node, unless a later operation has already changed it.
+    pub(crate) fn set_node_state_after(&mut self, op: OpId, name: &NodeName, state: NodeState) {
+        let Some(node) = self.group.node_mut(name) else { return };
+        if node.state_set_by > Some(op) && self.shared.rules.keeps_command_order() {
+            return;
+        }
+        node.state_set_by = Some(op);
+        self.set_node_state(name, state);
+    }
+
     /// Changes a node's state, unless the engine's event did so already: that often comes earlier, and the first report
     /// sets the time.
     pub(crate) fn set_node_state(&mut self, name: &NodeName, state: NodeState) {

@@ -82,6 +82,8 @@ impl ModelMut<'_> {
         self.seen_promotion = None;
         self.handovers.clear();
         self.late_standbys.clear();
+        self.rule_before_promotion = None;
+        self.removed_nodes.clear();
         self.timelines.clear();
         self.rejoins.clear();
         self.recovery = RecoveryLog::default();

@@ -24,7 +24,7 @@ pub struct Op {
     pub unsafe_election: Option<String>,
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
-    /// Whether it is deferred: it waits for a sample newer than the last action.
+    /// Whether it is deferred: it waits for a sample newer than the last action, or for an earlier command.
     pub deferred: bool,
     /// The number of its group.
     pub group: usize,

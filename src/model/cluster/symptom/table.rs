@@ -20,6 +20,8 @@ const SHOW_TIMELINE: &str =
     r#"psql -c "SELECT pg_is_in_recovery(), timeline_id, redo_lsn FROM pg_control_checkpoint()""#;
 const SHOW_REPLAY: &str = r#"psql -c "SELECT pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(), wait_event FROM pg_stat_activity WHERE backend_type = 'startup'""#;
 const SHOW_COMMITS: &str = r#"psql -c "SELECT application_name, state, sync_state, flush_lsn, replay_lsn FROM pg_stat_replication" -c "SELECT pid, wait_event, query_start FROM pg_stat_activity WHERE state = 'active'""#;
+const SHOW_RULE: &str =
+    r#"psql -c "SELECT setting, sourcefile FROM pg_settings WHERE name = 'synchronous_standby_names'""#;
 const SHOW_SLOTS: &str = r#"psql -c "SELECT slot_name, active, wal_status, restart_lsn, confirmed_flush_lsn, safe_wal_size FROM pg_replication_slots""#;
 const SHOW_ARCHIVER: &str = r#"psql -c "SHOW archive_command" -c "SELECT last_archived_wal, last_failed_wal FROM pg_stat_archiver" -c "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'""#;
 
@@ -312,6 +314,15 @@ symptoms! {
         inspect: SHOW_COMMITS,
         when: "the rule can't be met, and nobody has committed yet",
     }
+    NoWrites = "no writes" {
+        level: Warning,
+        questions: &[Commits],
+        grace_ms: CONFIRMED_MS,
+        summary: "the clients can't write to {node}",
+        end: None,
+        inspect: SHOW_COMMITS,
+        when: "the lab's clients are cut off from their server, or `target` keeps them on a standby",
+    }
     ForeignSender = "foreign sender" {
         level: Warning,
         questions: &[Commits],
@@ -348,6 +359,15 @@ symptoms! {
         end: Some("slot {subject} is no longer keeping much WAL on {node}"),
         inspect: SHOW_SLOTS,
         when: "a slot is keeping more than `max_wal_size`, or an unused one is keeping 16 MB",
+    }
+    SlotAbandoned = "slot abandoned" {
+        level: Warning,
+        questions: &[PileUp],
+        grace_ms: CONFIRMED_MS,
+        summary: "slot {subject} was left behind on {node}",
+        end: None,
+        inspect: SHOW_SLOTS,
+        when: "a slot's standby has been removed or promoted, or is streaming from another server",
     }
     SlotLost = "slot lost" {
         level: Warning,
@@ -458,6 +478,15 @@ symptoms! {
         inspect: SHOW_REPLAY,
         when: "a standby has a recovery target, at which it will stop",
     }
+    ArchiveWillFail = "archiving will fail" {
+        level: Warning,
+        questions: &[Restore],
+        grace_ms: 0,
+        summary: "{node}'s archive_command will fail",
+        end: None,
+        inspect: SHOW_ARCHIVER,
+        when: "`archive fail` has broken its command, but it hasn't had anything to archive yet",
+    }
     NoFailover = "no failover" {
         level: Warning,
         questions: &[Failover],
@@ -467,6 +496,15 @@ symptoms! {
         inspect: r#"psql -c "SELECT application_name, state, replay_lsn FROM pg_stat_replication""#,
         when: "the primary has standbys but none is eligible to take over, an election would wait, or Patroni is \
             paused",
+    }
+    FailoverMayLose = "failover may lose" {
+        level: Warning,
+        questions: &[Failover],
+        grace_ms: 500,
+        summary: "a failover from {node} could lose synchronous writes",
+        end: None,
+        inspect: SHOW_COMMITS,
+        when: "the best standby is missing WAL from an earlier rule, or a failover would need `allow-loss`",
     }
     CannotLead = "can't lead" {
         level: Warning,
@@ -483,9 +521,18 @@ symptoms! {
         grace_ms: RETRIED_MS,
         summary: "commits on {node} are no longer synchronous",
         end: None,
-        inspect: r#"psql -c "SELECT setting, sourcefile FROM pg_settings WHERE name = 'synchronous_standby_names'""#,
+        inspect: SHOW_RULE,
         when: "a primary with standbys has no rule, although the previous primary had one, or Patroni's synchronous \
             mode is on",
+    }
+    RuleWeakened = "rule weakened" {
+        level: Warning,
+        questions: &[Failover],
+        grace_ms: CONFIRMED_MS,
+        summary: "commits on {node} wait for fewer standbys than before",
+        end: None,
+        inspect: SHOW_RULE,
+        when: "a primary's rule needs fewer standbys than the previous primary's did",
     }
     CannotRewind = "can't rewind" {
         level: Warning,

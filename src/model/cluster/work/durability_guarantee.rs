@@ -25,6 +25,9 @@ enum CoverageState {
 pub struct RuleCoverage {
     rule: String,
     state: CoverageState,
+    /// The end of the WAL that an earlier rule may have guaranteed, until the active rule covers it.
+    #[serde(default)]
+    earlier_wal: Option<Lsn>,
 }
 
 impl RuleCoverage {
@@ -38,6 +41,10 @@ impl RuleCoverage {
         guaranteed: bool,
         all_nodes_flushed: impl FnOnce(Lsn) -> bool,
     ) {
+        let has_changed = self.rule != rule || self.state == CoverageState::Changed;
+        if has_changed && !self.rule.is_empty() {
+            self.earlier_wal = Some(wal_end);
+        }
         if self.rule != rule {
             rule.clone_into(&mut self.rule);
             self.state = CoverageState::Changed;
@@ -52,6 +59,25 @@ impl RuleCoverage {
             CoverageState::Until(at) if all_nodes_flushed(at) => CoverageState::Covered,
             state @ (CoverageState::Covered | CoverageState::Until(_)) => state,
         };
+        if self.state == CoverageState::Covered {
+            self.earlier_wal = None;
+        }
+    }
+
+    /// The rule in the last sample of a primary.
+    pub(crate) fn last_rule(&self) -> &str {
+        &self.rule
+    }
+
+    /// Records that the rule stands for other standbys from now on, although its text is the same.
+    pub(crate) fn record_membership_change(&mut self) {
+        self.state = CoverageState::Changed;
+    }
+
+    /// Whether a standby with the WAL up to `position` may be missing writes that an earlier rule guaranteed.
+    pub(crate) fn may_miss_earlier_writes(&self, position: Lsn) -> bool {
+        let is_end_unknown = self.state == CoverageState::Changed && !self.rule.is_empty();
+        is_end_unknown || self.earlier_wal.is_some_and(|end| position < end)
     }
 
     /// Records that another node has become the primary. Returns whether its election covered all earlier guarantees.

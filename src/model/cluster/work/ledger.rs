@@ -183,8 +183,15 @@ pub struct Ledger {
     /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be
     /// known.
     open: WriteIds,
-    /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
+    /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe. After a
+    /// split brain, these are all the old primary's writes.
     pub voided: BTreeMap<String, WriteIds>,
+    /// The writes that had been acknowledged when the primary last changed.
+    #[serde(default)]
+    acked_by_earlier_primaries: WriteIds,
+    /// The key of the latest split brain in `voided`.
+    #[serde(default)]
+    split_brain: Option<String>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     pub had_sync_rule: bool,
     /// Whether a write was ever acknowledged with `synchronous_commit = off`, so that a crash alone may lose it.
@@ -244,6 +251,7 @@ impl Ledger {
     /// were acknowledged since the old primary's last sample.
     pub(crate) fn record_primary_change(&mut self) {
         self.acked_wal = AckedWal::default();
+        self.acked_by_earlier_primaries = self.acked.clone();
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
@@ -255,6 +263,20 @@ impl Ledger {
         let voided = ids_union(&guaranteed, &perhaps_guaranteed);
         if !voided.is_empty() {
             add_all(self.voided.entry(why.to_owned()).or_default(), &voided);
+        }
+    }
+
+    /// Records that a split brain (`why`) explains the loss of any write that the current primary was sent.
+    pub(crate) fn record_split_brain(&mut self, why: &str) {
+        let writes = ids_difference(&self.tried, &self.acked_by_earlier_primaries);
+        add_all(self.voided.entry(why.to_owned()).or_default(), &writes);
+        self.split_brain = Some(why.to_owned());
+    }
+
+    /// Records that a former primary has acknowledged the latest writes. The split brain explains their loss too.
+    pub(crate) fn record_acks_of_former_primary(&mut self) {
+        if let Some(why) = &self.split_brain {
+            add_all(self.voided.entry(why.clone()).or_default(), &self.fresh);
         }
     }
 

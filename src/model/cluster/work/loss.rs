@@ -190,7 +190,13 @@ impl Verification {
     /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
     fn unsafe_election_reason(&self) -> Option<String> {
         let why = self.uncovered.join("; ");
-        (!why.is_empty()).then(|| format!("the rule didn't guarantee the missing writes, because {why}"))
+        if why.is_empty() {
+            None
+        } else if self.asynchronous {
+            Some(format!("asynchronous commits are not guaranteed, and {why}"))
+        } else {
+            Some(format!("the rule didn't guarantee the missing writes, because {why}"))
+        }
     }
 
     /// The sentences that explain the verdict.

@@ -519,6 +519,7 @@ mod tests {
         let v = verdict_of(&ledger_of((1, 10), true), &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "broken"));
         let mut ended = ledger_of((1, 10), true);
+        ended.had_sync_rule = true;
         ended.void_guarantees("s2 was ahead");
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "sound"));

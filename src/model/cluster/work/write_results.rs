@@ -24,6 +24,9 @@ pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> 
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
 
+    if !writes_to_primary(model.view()) && model.rival_primaries().next().is_some() {
+        model.ledger.record_acks_of_former_primary();
+    }
     if !commits_wait_for_sync_rule(model.view()) && !commits_are_promised_by_patroni(model.view()) {
         model.ledger.resolve_guarantee(false);
     }
@@ -121,10 +124,12 @@ fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bo
 /// nothing for writes that an old primary acknowledges, right after another was promoted or because `target` keeps the
 /// writer there.
 fn commits_wait_for_sync_rule(model: Model) -> bool {
-    let writer = &model.writer;
-    let writes_to_primary = writer.arrived == model.primary && writer.plan.target == model.primary;
     let has_rule = model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty());
-    writer.plan.level.waits_for_standbys() && writes_to_primary && has_rule
+    model.writer.plan.level.waits_for_standbys() && writes_to_primary(model) && has_rule
+}
+
+fn writes_to_primary(model: Model) -> bool {
+    model.writer.arrived == model.primary && model.writer.plan.target == model.primary
 }
 
 /// Whether `synchronous_mode_strict` promises the writer's commits, whatever the rule and the server are.

@@ -87,6 +87,11 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
         });
     }
 
+    if node.is_gone {
+        return Err(format!(
+            "{name}'s container was removed, and its data with it; `remove {name}`, then `add {name}`"
+        ));
+    }
     require_running(model, &primary.name)?;
     require_usable_source(model, primary)?;
     if model.rival_primaries().any(|rival| rival.name == *name) {
@@ -166,11 +171,11 @@ pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
 }
 
 /// Records that the node is a running standby again, and forgets what was known about its old data.
-pub(super) fn on_rejoined(model: &mut ModelMut, name: &NodeName, output: &OpOutput) {
+pub(super) fn on_rejoined(model: &mut ModelMut, id: OpId, name: &NodeName, output: &OpOutput) {
     let OpOutput::Rejoined(rejoined) = output else { return };
     let old_write_target = model.write_target_name().cloned();
     roles::set_standby_of(model, name, &rejoined.source);
-    model.set_node_state(name, NodeState::Running);
+    model.set_node_state_after(id, name, NodeState::Running);
     if let Some(node) = model.node_mut(name) {
         node.phase = None;
     }

@@ -206,6 +206,14 @@ impl<'a> Model<'a> {
     }
 }
 
+/// Finds a broken `archive_command` that hasn't failed yet.
+pub(super) fn check_unused_command<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
+    let cause = Cause::Archive(ArchiveCause::BrokenCommand);
+    if node.archive_command() == Some(CommandKind::Broken) && found.iter().all(|finding| finding.cause != cause) {
+        found.push(Finding::new(node, Symptom::ArchiveWillFail, cause));
+    }
+}
+
 /// Says what was observed of an archiver whose symptom nothing explains.
 pub(in crate::diagnosis) fn explain_unknown_cause(node: &Node) -> Diagnosis {
     let text = match node.archiver().and_then(|archiver| archiver.failing_file.as_ref()) {

@@ -1,7 +1,7 @@
 //! Are commits finishing?
 
-use crate::cluster::command::ShellLine;
-use crate::cluster::network::links::LinkEnd;
+use crate::cluster::command::{ShellLine, WorkloadCommand};
+use crate::cluster::network::links::{DirectionFaults, LinkEnd};
 use crate::cluster::nodes::sample::{LockWait, SenderRow};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::replication::wal_senders::streams;
@@ -32,6 +32,10 @@ impl<'a> Model<'a> {
             symptoms.extend(self.write_problem(node));
         }
 
+        symptoms.extend(
+            self.why_clients_cannot_write(node)
+                .map(|cause| (Symptom::NoWrites, cause)),
+        );
         if let Some(lock) = node.lock_wait()
             && !is_lock_named
             && !holds_up_replication(node, lock)
@@ -47,6 +51,27 @@ impl<'a> Model<'a> {
                 .into_iter()
                 .map(|(symptom, cause)| Finding::new(node, symptom, cause)),
         );
+    }
+
+    /// Finds clients whose writes don't even reach a primary.
+    fn why_clients_cannot_write(self, node: &Node) -> Option<Cause<'a>> {
+        if !self.writer.writes_to(&node.name) {
+            return None;
+        }
+
+        let faults = self
+            .shared
+            .links
+            .faults_in_both_directions(&LinkEnd::Client, &node.name.clone().into());
+        if faults.iter().any(DirectionFaults::blocks) {
+            return Some(Cause::LinkFault);
+        }
+        if node.is_standby() && !self.writer.follows {
+            let text = "`target` keeps the clients on this node, but a standby is read-only.";
+            let diagnosis = explained("target-is-standby", text).in_the_lab(Some(WorkloadCommand::Target(None)));
+            return Some(diagnosis.into());
+        }
+        None
     }
 
     /// Finds commits that don't return, or a rule under which none would.

@@ -25,6 +25,37 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// The primary is checked even while it is down, because that is when someone decides to fail over.
+    pub(super) fn check_failover_loss(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        let is_handing_over = self.active_handover().is_some() && self.waiting_election().is_none();
+        if self.primary.as_ref() != Some(&node.name) || self.patroni.is_some() || is_handing_over {
+            return;
+        }
+
+        let may_be_forced = node.has_failed() || self.fails_over_without_quorum();
+        let cause = if let Some(why) = self.takeover_risk() {
+            let text = format!(
+                "{why}. An election only considers the current rule, so a failover would go ahead, and could lose \
+                 acknowledged writes. Let that standby catch up first, or bring back one that has the WAL."
+            );
+            explained("rule-changed", text).into()
+        } else if may_be_forced && self.lacks_quorum() {
+            Cause::Failover(FailoverObstacle::NoQuorum)
+        } else {
+            return;
+        };
+        found.push(Finding::new(node, Symptom::FailoverMayLose, cause));
+    }
+
+    fn fails_over_without_quorum(self) -> bool {
+        self.detector.auto.as_ref().is_some_and(|auto| auto.allow_loss)
+    }
+
+    /// Whether some standbys are responding, but too few for a safe election.
+    fn lacks_quorum(self) -> bool {
+        self.intended_standbys().any(Node::is_responding) && matches!(self.takeover(), Some(Takeover::WaitsFor(_)))
+    }
+
     /// The nodes that are meant to be standbys. A lab that has none isn't meant to fail over.
     fn intended_standbys(self) -> impl Iterator<Item = &'a Node> + Clone {
         let nodes = self.group.nodes.iter();
@@ -50,7 +81,7 @@ impl<'a> Model<'a> {
         }
 
         let may_wait = self.patroni.is_none() && standbys.any(|standby| !standby.is_responding());
-        let would_wait = may_wait && matches!(self.takeover(), Some(Takeover::WaitsFor(_)));
+        let would_wait = may_wait && !self.fails_over_without_quorum() && self.lacks_quorum();
         would_wait.then_some(FailoverObstacle::Election)
     }
 
@@ -137,6 +168,11 @@ impl<'a> Model<'a> {
                 "election-would-wait",
                 "A standby that isn't responding may be the only one with some acknowledged writes, so a failover \
                  would wait for it.",
+            ),
+            FailoverObstacle::NoQuorum => explained(
+                "no-quorum",
+                "A standby that isn't responding may be the only one with some acknowledged writes. A failover with \
+                 allow-loss doesn't wait for it, and neither does a manual promotion.",
             ),
             FailoverObstacle::PatroniPaused => {
                 let text = "The cluster is paused, so Patroni won't promote a standby or restart a server. Resume it \

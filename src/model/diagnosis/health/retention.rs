@@ -10,14 +10,15 @@ use crate::diagnosis::findings::{Finding, Subject};
 use crate::diagnosis::waits::describe_blocker;
 use crate::vocabulary::terms::WalStatus;
 use crate::vocabulary::text::format_bytes;
-use crate::{Model, Node};
+use crate::{Model, Node, NodeName};
 
 impl<'a> Model<'a> {
     pub(super) fn check_retention(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         for row in node.sample.iter().flat_map(|sample| &sample.slots) {
             let finding =
                 |symptom| Finding::new(node, symptom, self.explain_slot(node, row).into()).about(Subject::Slot(row));
-            found.extend(slot_symptom(row).map(finding));
+            let abandoned = || self.explain_abandoned_slot(node, row).and(Some(Symptom::SlotAbandoned));
+            found.extend(slot_symptom(row).or_else(abandoned).map(finding));
         }
 
         // Only a primary runs VACUUM. A standby passes the `xmin` of its own slots on to its upstream.
@@ -51,6 +52,10 @@ impl<'a> Model<'a> {
         let status = row.wal_status.unwrap_or(WalStatus::Unknown);
         let mut diagnosis = if status == WalStatus::Lost {
             self.explain_lost_slot(node, row)
+        } else if status != WalStatus::Unreserved
+            && let Some(diagnosis) = self.explain_abandoned_slot(node, row)
+        {
+            diagnosis
         } else {
             explain_confirmed_wal(node, row).unwrap_or_else(|| self.explain_kept_wal(node, row))
         };
@@ -61,6 +66,39 @@ impl<'a> Model<'a> {
         diagnosis
             .with_evidence([format!("active = {}, wal_status = {status}", row.active)])
             .with_evidence(unconfirmed.map(|size| format!("confirmed_flush_lsn is {size} behind")))
+    }
+
+    /// Explains a slot that is named after one of the lab's nodes, if that node no longer needs it.
+    fn explain_abandoned_slot(self, server: &Node, row: &SlotRow) -> Option<Diagnosis> {
+        // Patroni keeps a slot for each member on every node.
+        if row.active || row.logical || self.patroni.is_some() || self.standby_of_slot(server, row).is_some() {
+            return None;
+        }
+        // Until there is one primary, any node may still follow any other.
+        if self.primary_may_change() || self.rival_primaries().next().is_some() {
+            return None;
+        }
+
+        let name: NodeName = row.name.parse().ok()?;
+        let why = match self.node(&name) {
+            None if self.removed_nodes.contains(&name) => "has been removed".to_owned(),
+            Some(owner) if owner.accepts_writes() && self.primary.as_ref() == Some(&name) => {
+                "is the primary now".to_owned()
+            }
+            Some(owner) if owner.is_responding() && self.is_seen_streaming(owner) => {
+                let upstream = owner.upstream.as_ref().filter(|upstream| **upstream != server.name)?;
+                format!("is streaming from {upstream} now")
+            }
+            _ => return None,
+        };
+
+        let drop = format!("SELECT pg_drop_replication_slot('{name}')");
+        let text = format!("{name} {why}, so nothing is using its slot. The slot keeps WAL until it is dropped.");
+        Some(Diagnosis {
+            fix: vec![ShellLine::new(&server.name, format!("psql -c \"{drop}\""))],
+            lab_command: Some(format!("sql {} {drop}", server.name)),
+            ..explained("slot-inactive", text)
+        })
     }
 
     fn explain_kept_wal(self, node: &Node, row: &SlotRow) -> Diagnosis {

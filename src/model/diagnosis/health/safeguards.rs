@@ -1,6 +1,9 @@
 //! Is a safeguard switched off, so that nothing fails until the next restart or failover?
 
+use crate::cluster::command::RuleCommand;
+use crate::cluster::failover::carried_rule;
 use crate::cluster::nodes::sample::SlotRow;
+use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
@@ -19,6 +22,7 @@ impl<'a> Model<'a> {
         }
 
         add(Symptom::NotSynchronous, Subject::Node, self.missing_rule(node));
+        add(Symptom::RuleWeakened, Subject::Node, self.weaker_rule(node));
         add(Symptom::CannotRewind, Subject::Node, missing_hint_logging(node));
         let slots = node.sample.iter().flat_map(|sample| &sample.slots);
         for slot in slots.filter(|slot| slot.failover) {
@@ -78,14 +82,39 @@ impl<'a> Model<'a> {
             None => explained(
                 "rule-lost-at-promotion",
                 format!(
-                    "The former primary had '{}', but settings aren't replicated, so the next failover can lose \
-                     acknowledged writes. Set a rule that names the current standbys, or accept asynchronous \
-                     replication with `sync off`.",
-                    primary.progress.lost_rule.as_ref()?
+                    "A former primary had '{}', but this one has no rule, so the next failover can lose acknowledged \
+                     writes. Settings aren't replicated. Set a rule that names the current standbys, or accept \
+                     asynchronous replication with `sync off`.",
+                    self.weakened_rule()?.to_setting_value()
                 ),
-            ),
+            )
+            .in_the_lab(self.command_restoring_rule(primary)),
         };
         Some(diagnosis.with_evidence(["synchronous_standby_names = ''"]))
+    }
+
+    fn weaker_rule(self, primary: &Node) -> Option<Diagnosis> {
+        let earlier = self.weakened_rule()?;
+        let current = self.primary_sync_rule().filter(SyncRule::is_on)?;
+        let text = format!(
+            "A former primary had '{}', so each commit now has fewer copies. Restore that number once enough standbys \
+             are streaming from {}, or accept the weaker rule with `sync {current}`.",
+            earlier.to_setting_value(),
+            primary.name
+        );
+        let evidence = format!("synchronous_standby_names = '{}'", current.to_setting_value());
+        let diagnosis = explained("rule-weakened-at-promotion", text).with_evidence([evidence]);
+        Some(diagnosis.in_the_lab(self.command_restoring_rule(primary)))
+    }
+
+    /// None while too few standbys are streaming, because the rule would then block all commits.
+    fn command_restoring_rule(self, primary: &Node) -> Option<RuleCommand> {
+        let standbys = self.standbys_of(&primary.name);
+        let streaming = standbys.filter(|standby| standby.is_responding() && self.is_seen_streaming(standby));
+        let rule = carried_rule::with_standbys(self.weakened_rule()?, streaming)?;
+
+        // `sync` acts on the server that the clients write to.
+        (self.write_target_name() == Some(&primary.name)).then_some(RuleCommand::Sync(rule))
     }
 
     fn missing_slot_copy(self, primary: &Node, slot: &SlotRow) -> Option<Diagnosis> {

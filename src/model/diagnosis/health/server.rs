@@ -76,6 +76,7 @@ impl<'a> Model<'a> {
         match node.state {
             NodeState::Frozen => Some((Symptom::Frozen, Cause::Frozen)),
             NodeState::Unknown => Some((Symptom::NoAnswer, Cause::Unknown)),
+            NodeState::Exited(_) if node.is_gone => Some((Symptom::Down, Cause::Gone)),
             NodeState::Exited(code) => {
                 let killed = (code == Some(KILLED)).then_some(Cause::Killed);
                 let shut_down = node.errors.shutdown_request().map(Cause::ShutDown);

@@ -90,6 +90,12 @@ impl<'a> Model<'a> {
             self.connection_cause(node, node.upstream.as_ref(), error),
             wait_before_streaming(node),
         ) {
+            (Cause::Unknown | Cause::Logged(_), _)
+                if node.receiver().is_none()
+                    && let Some(reason) = self.replay_pause_reason(node) =>
+            {
+                Cause::Paused(reason)
+            }
             (Cause::Unknown | Cause::Logged(_), Some(wait)) if !is_newer_than(RETRY_MS) => Cause::Wait(wait),
             (cause, _) => cause,
         };
@@ -294,7 +300,11 @@ impl<'a> Model<'a> {
                 evidence: vec!["pg_is_wal_replay_paused() is true".to_owned()],
                 ..explained(
                     "replay-paused",
-                    "Replay is paused, but that doesn't stop the WAL receiver.",
+                    if node.receiver().is_some() {
+                        "Replay is paused, but that doesn't stop the WAL receiver."
+                    } else {
+                        "Replay is paused, and PostgreSQL only starts a new WAL receiver when replay needs more WAL."
+                    },
                 )
                 .fixed_by(self, NodeCommand::ResumeReplay(name.clone()))
             },

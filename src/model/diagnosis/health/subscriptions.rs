@@ -1,7 +1,7 @@
 //! Do the rows of every table that a subscription is meant to get arrive?
 
 use super::{LARGE_GAP_BYTES, RETRY_MS};
-use crate::cluster::command::ShellLine;
+use crate::cluster::command::{ShellLine, SubscriptionCommand};
 use crate::cluster::log::known_errors::Shell;
 use crate::cluster::nodes::inspection::{Inspection, SubscriptionProgress, Wait, WaitKind};
 use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
@@ -83,7 +83,12 @@ impl<'a> Model<'a> {
         for row in node.subscriptions() {
             let planned = self.planned_status(node, row);
             let publisher = planned.map(|status| &status.publisher).or(row.publisher.node.as_ref());
-            let symptom = self.subscription_symptom(node, row, publisher);
+            let mut symptom = self.subscription_symptom(node, row, publisher);
+            if let Some((_, cause)) = &mut symptom
+                && let Some(diagnosis) = self.explain_former_primary(node, row)
+            {
+                *cause = diagnosis.into();
+            }
             found.extend(symptom.map(|symptom| finding(Subject::Subscription(row), publisher, symptom)));
         }
 
@@ -110,6 +115,33 @@ impl<'a> Model<'a> {
     fn planned_status(self, node: &Node, row: &SampledSubscription) -> Option<&'a SubscriptionStatus> {
         let mut planned = self.shared.subscription_status.iter();
         planned.find(|status| status.subscriber == node.name && status.name() == row.name)
+    }
+
+    /// Explains a subscription that the lab couldn't repoint when one of its groups got a new primary.
+    fn explain_former_primary(self, node: &Node, row: &SampledSubscription) -> Option<Diagnosis> {
+        if self.primary.as_ref() != Some(&node.name) {
+            return None;
+        }
+        let status = self
+            .shared
+            .subscription_status
+            .iter()
+            .find(|status| status.name() == row.name)?;
+        let publisher = self.shared.primaries.get(&status.from)?;
+        let ends = [(&status.publisher, publisher), (&status.subscriber, &node.name)];
+        let (old, new) = ends.into_iter().find(|(old, new)| old != new)?;
+
+        let has_tried = status.repointed_to.iter().flatten().any(|tried| tried == new);
+        if !has_tried || self.command_changing_subscriptions().is_some() {
+            return None;
+        }
+
+        let text = format!(
+            "The subscription is still set up for {old}, but {new} is that group's primary now. PostgreSQL doesn't \
+             repoint a subscription, and the lab's attempt failed."
+        );
+        let is_publisher_up = !self.shared.node_faults.iter().any(|(_, fault)| fault.stops(publisher));
+        Some(explained("former-primary", text).in_the_lab(is_publisher_up.then_some(SubscriptionCommand::Reconnect)))
     }
 
     /// A command of any group that is changing subscriptions, or the rows that they carry.
@@ -353,6 +385,7 @@ impl<'a> Model<'a> {
         }
         Diagnosis {
             evidence: vec![result.describe([one, other])],
+            lab_command: (!result.differences.is_empty()).then(|| format!("resolve {one} {other} keep {one}")),
             inspect,
             ..explained("rows-differ", text)
         }

@@ -11,7 +11,6 @@ use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Lab, LabStage, Model, NodeName};
 
-use crate::input::bindings::next_steps::has_failed;
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::panels::lesson::{copy, sql_answers};
 use crate::panels::topology;
@@ -45,7 +44,7 @@ pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
 
 pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    if model.primary.as_ref() == Some(&node.name) && has_failed(node) {
+    if model.primary.as_ref() == Some(&node.name) && node.has_failed() {
         return Err(format!(
             "{} is the failed primary: O fails over, or select a standby to promote",
             node.name

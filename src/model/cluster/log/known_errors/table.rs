@@ -263,6 +263,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
             but pg_basebackup and pg_rewind copy that setting.",
         commands: &[(Upstream, r#"psql -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#)],
+        lab_command: FOLLOW,
         ..STREAMING
     },
     KnownError {

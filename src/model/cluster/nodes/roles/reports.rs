@@ -42,6 +42,9 @@ pub(super) fn report_rule_change(model: &mut ModelMut, name: &NodeName, previous
         rule => format!("the rule on {name} is {rule} now").into(),
     };
     model.log(EntryKind::RuleChanged(name.clone()), Tone::Plain, text);
+    if model.primary.as_ref() == Some(name) {
+        model.rule_before_promotion = None;
+    }
 }
 
 pub(super) fn report_role_or_timeline_change(

@@ -1,0 +1,355 @@
+//! Chooses the lab command that `why`, `replab status` and the key line offer for a finding.
+//!
+//! Most causes name their own fix. This module adds the fixes that depend on the rest of the cluster, and replaces a
+//! fix with the step that has to come first. It offers a command only if the lab would accept it, and if it hasn't just
+//! failed. Following the advice must lead to a healthy cluster, which `tests/postgres/walk.rs` checks.
+//!
+//! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If `rejoin p`
+//! then fails, the advice becomes `rejoin p rebuild`.
+
+use crate::cluster::command::{
+    Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RejoinMethod, RestoreCommand,
+    RuleCommand, SubscriptionCommand,
+};
+use crate::cluster::failover::carried_rule;
+use crate::cluster::log::logged_errors::Activity;
+use crate::cluster::nodes::sample::Role;
+use crate::cluster::replication::takeover::Takeover;
+use crate::cluster::symptom::Symptom;
+use crate::diagnosis::explanation::{Diagnosis, rejoin};
+use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
+use crate::diagnosis::health::RETRY_MS;
+use crate::vocabulary::text::shell_quote_if_needed;
+use crate::{Model, Node, NodeName};
+
+/// A failed command is offered again after this long, because someone may have removed the cause in a shell.
+const RETRY_AFTER_MS: u64 = 60_000;
+
+/// The SQLSTATE of a duplicate key.
+const UNIQUE_VIOLATION: &str = "23505";
+
+/// What the lab's `archive_command` prints if the archive has another file with the same name.
+const CMP_FOUND_DIFFERENCE: &str = " differ: ";
+
+/// A lab command, and what the user must know before running it.
+struct Step {
+    command: Command,
+    warning: Option<String>,
+}
+
+impl Step {
+    fn new(command: impl Into<Command>) -> Self {
+        Self {
+            command: command.into(),
+            warning: None,
+        }
+    }
+
+    /// `consequence` is the rest of a sentence that begins with the command.
+    fn with_warning(command: impl Into<Command>, consequence: &str) -> Self {
+        let command = command.into();
+        Self {
+            warning: Some(format!(" `{command}` {consequence}.")),
+            command,
+        }
+    }
+}
+
+impl Model<'_> {
+    /// The lab commands that `why` offers for this group, the most urgent first.
+    pub fn advice(self) -> Vec<Command> {
+        let mut findings = self.findings();
+        findings.sort_by_key(|finding| self.rank_of_finding(finding));
+
+        let mut commands = Vec::new();
+        for finding in &findings {
+            let diagnosis = self.diagnose(finding);
+            for text in diagnosis.lab_alternative.iter().chain(&diagnosis.lab_command) {
+                if let Ok(command) = text.parse()
+                    && !commands.contains(&command)
+                {
+                    commands.push(command);
+                }
+            }
+        }
+        commands
+    }
+
+    /// First there must be exactly one primary, which may need a standby for its election. Of the other nodes, the
+    /// running ones are the quickest to repair.
+    fn rank_of_finding(self, finding: &Finding) -> u8 {
+        let node = finding.node;
+        let is_awaited = self
+            .waiting_election()
+            .is_some_and(|election| election.waits_for.contains(&node.name.to_string()));
+        if !finding.is_problem() {
+            4
+        } else if is_awaited {
+            0
+        } else if finding.symptom == Symptom::SecondPrimary || self.is_failed_primary(node) {
+            1
+        } else if node.is_running() {
+            2
+        } else {
+            3
+        }
+    }
+
+    fn is_failed_primary(self, node: &Node) -> bool {
+        self.primary.as_ref() == Some(&node.name) && node.has_failed()
+    }
+
+    /// Replaces the lab command that a finding's cause has named with the one to run now.
+    pub(super) fn choose_lab_commands(self, finding: &Finding, diagnosis: &mut Diagnosis) {
+        let in_words = |command: Command| command.for_group(self.group_name.as_ref()).to_string();
+        diagnosis.lab_alternative = self.replacement_of_primary(finding).map(in_words);
+
+        let named: Option<Command> = diagnosis.lab_command.take().and_then(|text| text.parse().ok());
+        let fix = named.map(Step::new).or_else(|| self.fix_from_cluster(finding));
+        if let Some(step) = fix.and_then(|fix| self.first_valid_step(fix)) {
+            diagnosis.explanation.extend(step.warning);
+            diagnosis.lab_command = Some(in_words(step.command));
+        }
+    }
+
+    /// What to run first on the way to `fix`; None if nothing would work now.
+    fn first_valid_step(self, fix: Step) -> Option<Step> {
+        let step = self.prerequisite_of(&fix.command).map_or(fix, Step::new);
+        if self.has_just_failed(&step.command) {
+            return self.first_valid_step(fallback_for(&step.command)?);
+        }
+
+        let is_in_progress = self.active_commands().any(|active| *active == step.command);
+        (!is_in_progress && self.would_accept(&step.command)).then_some(step)
+    }
+
+    fn has_just_failed(self, command: &Command) -> bool {
+        let mut failures = self.failed_commands.iter();
+        failures.any(|(at, failed)| failed == command && self.shared.now.ms_since(*at) < RETRY_AFTER_MS)
+    }
+
+    /// The command that must run before this one can succeed, or be safe.
+    fn prerequisite_of(self, command: &Command) -> Option<Command> {
+        let facts = command.facts();
+        let node = self.node(facts.names.first()?)?;
+        let primary = self.primary_node()?;
+
+        let is_thaw = facts.effect_on(&node.name) == Some(ProcessEffect::Thaws);
+        let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
+        if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {
+            return Some(HandoverCommand::Fence(node.name.clone()).into());
+        }
+
+        let source = facts.names.get(1).unwrap_or(&primary.name);
+        let needs_link = facts.repoints || facts.is_rejoin();
+        (needs_link && self.has_blocked_link(&node.name, source)).then_some(Command::HEAL)
+    }
+
+    /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.
+    fn replacement_of_primary(self, finding: &Finding) -> Option<Command> {
+        const FAILURES: [Symptom; 5] = [
+            Symptom::Down,
+            Symptom::Frozen,
+            Symptom::NoAnswer,
+            Symptom::Stopping,
+            Symptom::NoPatroni,
+        ];
+        if self.primary.as_ref() != Some(&finding.node.name) || !FAILURES.contains(&finding.symptom) {
+            return None;
+        }
+
+        let is_safe = || matches!(self.takeover(), Some(Takeover::By { .. })) && self.takeover_risk().is_none();
+        let step = if self.patroni.is_some() {
+            Step::new(PatroniCommand::SkipLease)
+        } else if finding.node.has_failed() && self.rival_primaries().next().is_none() && is_safe() {
+            Step::new(HandoverCommand::Failover { allow_loss: false })
+        } else {
+            return None;
+        };
+        Some(self.first_valid_step(step)?.command)
+    }
+
+    /// The fix for a finding whose cause names none.
+    fn fix_from_cluster(self, finding: &Finding) -> Option<Step> {
+        if self.patroni.is_some() || matches!(finding.cause, Cause::Command(_)) {
+            None
+        } else if finding.cause == Cause::Rule {
+            self.fix_for_unmet_rule(finding.node)
+        } else if finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node {
+            self.fix_for_lost_upstream(finding)
+        } else if finding.symptom.is_about_archive() {
+            self.fix_for_archive(finding)
+        } else {
+            self.fix_for_duplicate_key(finding)
+        }
+    }
+
+    /// Gives a standby the primary as its upstream, if its own is down, gone, a former primary, or unable to serve it.
+    fn fix_for_lost_upstream(self, finding: &Finding) -> Option<Step> {
+        let standby = finding.node;
+        let primary = self.group.primary_node().filter(|node| node.accepts_writes())?;
+        let is_lost = match self.upstream_of(standby) {
+            Some(upstream) => upstream.name != primary.name && (upstream.is_down() || upstream.is_primary()),
+            None => !self.removed_nodes.is_empty(),
+        };
+
+        // After several promotions, an upstream may lack a file of a timeline that it was never on.
+        let has_unknown_error = matches!(finding.cause, Cause::Logged(error) if error.known().is_none());
+        let is_stuck = has_unknown_error && self.timelines.len() > 2 && self.has_lasted(finding, RETRY_MS);
+        if !is_lost && !is_stuck {
+            return None;
+        }
+
+        let can_repoint = self.can_follow(standby, primary) && !standby.follows(&primary.name);
+        Some(if can_repoint {
+            follow_step(standby, primary)
+        } else {
+            rejoin_step(&standby.name)
+        })
+    }
+
+    /// Repairs the archive after a split brain, or makes a gap in it irrelevant.
+    fn fix_for_archive(self, finding: &Finding) -> Option<Step> {
+        let primary = finding.node;
+        let is_other_writer = |node: &Node| {
+            node.name != primary.name
+                && node.role() == Some(Role::Primary)
+                && !node.is_down()
+                && node.archiver().is_some()
+        };
+        if !primary.accepts_writes() || self.nodes.iter().any(is_other_writer) {
+            return None;
+        }
+
+        if let Some(id) = self.foreign_archive_timeline() {
+            return set_aside_step(primary, &format!("{id:08X}*"));
+        }
+        if finding.symptom == Symptom::NotArchiving {
+            // Two standbys that are promoted from one timeline can write different files with the same name.
+            let file = primary.archiver()?.failing_file.as_ref()?;
+            let output = primary.errors.last(Activity::Archiving)?.lines();
+            let has_clash = self.timelines.len() > 2 && output.iter().any(|line| line.contains(CMP_FOUND_DIFFERENCE));
+            return if has_clash {
+                set_aside_step(primary, &shell_quote_if_needed(file))
+            } else {
+                None
+            };
+        }
+
+        let has_gap = matches!(
+            finding.cause,
+            Cause::Archive(ArchiveCause::Hole | ArchiveCause::MissingHistory(_))
+        );
+        has_gap.then(|| Step::new(RestoreCommand::Backup { name: None, from: None }))
+    }
+
+    /// Makes the primary's rule satisfiable. None if its standbys only need the fixes for their own findings.
+    fn fix_for_unmet_rule(self, primary: &Node) -> Option<Step> {
+        let name = &primary.name;
+        if self.primary.as_ref() != Some(name) || self.write_target_name() != Some(name) {
+            return None;
+        }
+        let rule = self.primary_sync_rule()?;
+        let required = rule.required_confirmations() as usize;
+        let is_other = |node: &&Node| node.name != *name && self.has_own_system_identifier(node);
+        let others = || self.group.members().filter(is_other);
+
+        let listed = others().filter(|node| rule.matches_standby(node.application_name()));
+        let (cascading, direct): (Vec<&Node>, Vec<&Node>) =
+            listed.partition(|node| node.is_standby() && !node.follows(name));
+        if direct.len() >= required || !self.required_standbys().blocked {
+            return None;
+        }
+        if let Some(standby) = cascading.first() {
+            return self.can_follow(standby, primary).then(|| follow_step(standby, primary));
+        }
+
+        let is_missed = |removed: &&NodeName| self.node(removed).is_none() && rule.matches_standby(removed.as_str());
+        if let Some(removed) = self.removed_nodes.iter().find(is_missed) {
+            return Some(Step::new(MemberCommand::Add {
+                name: removed.clone(),
+                from: None,
+            }));
+        }
+        if let Some(renamed) = carried_rule::with_standbys(&rule, others()) {
+            return Some(Step::with_warning(
+                RuleCommand::Sync(renamed),
+                "replaces the names that match none of the lab's standbys",
+            ));
+        }
+
+        let names: Vec<String> = others().map(|node| node.application_name().to_owned()).collect();
+        let weaker = rule.with_list(names.len().min(required) as u32, names);
+        Some(Step::with_warning(
+            RuleCommand::Sync(weaker),
+            "weakens the guarantee, so a failover could lose more; to keep it, add standbys instead",
+        ))
+    }
+
+    fn fix_for_duplicate_key(self, finding: &Finding) -> Option<Step> {
+        let row = finding.subscription()?;
+        let status = self
+            .shared
+            .subscription_status
+            .iter()
+            .find(|status| status.name() == row.name)?;
+        if finding.node.last_error_of(row)?.sqlstate() != Some(UNIQUE_VIOLATION) {
+            return None;
+        }
+
+        let skip = SubscriptionCommand::Skip {
+            from: status.from.clone(),
+            to: status.to.clone(),
+        };
+        Some(Step::with_warning(
+            skip,
+            "discards that whole transaction on the subscriber",
+        ))
+    }
+}
+
+fn follow_step(standby: &Node, upstream: &Node) -> Step {
+    Step::new(MemberCommand::Follow {
+        standby: standby.name.clone(),
+        upstream: upstream.name.clone(),
+    })
+}
+
+fn rejoin_step(node: &NodeName) -> Step {
+    Step::with_warning(rejoin(node), &format!("discards any rows that only {node} has"))
+}
+
+/// Moves another primary's files out of the archive. The reload makes the archiver try again at once.
+fn set_aside_step(primary: &Node, files: &str) -> Option<Step> {
+    let text = format!(
+        "shell {} mv \"$ARCHIVE\"/{files} \"$(mktemp -d ~/old.XXXXXX)\" && pg_ctl reload",
+        primary.name
+    );
+    let warning = " The lab command moves the other primary's files out of the archive, so a restore can no longer \
+                   recover the writes that only that server had.";
+    Some(Step {
+        command: text.parse().ok()?,
+        warning: Some(warning.to_owned()),
+    })
+}
+
+/// The more drastic step for when this command has failed.
+fn fallback_for(failed: &Command) -> Option<Step> {
+    let facts = failed.facts();
+    let node = facts.names.first()?;
+    if facts.repoints || *failed == PowerAction::Start.command_for(node.clone()) {
+        return Some(rejoin_step(node));
+    }
+    if *failed != rejoin(node).into() {
+        return None;
+    }
+
+    let rebuild = MemberCommand::Rejoin {
+        node: node.clone(),
+        method: Some(RejoinMethod::Rebuild),
+    };
+    Some(Step::with_warning(
+        rebuild,
+        &format!("discards any rows that only {node} has, even if they can't be counted"),
+    ))
+}

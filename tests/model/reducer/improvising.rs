@@ -1,0 +1,162 @@
+//! Commands in an unusual order, and the lab's advice afterwards. Where today's rules decide differently, each test also
+//! checks that an older recording keeps its outcome.
+
+use replab_model::cluster::journal::Tone;
+use replab_model::cluster::messages::{Effect, Msg, OpOutput};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::rules::Rules;
+use replab_model::cluster::work::ledger::{Ack, IdRange};
+
+use super::{BOTH, primary, taken_over, verdict};
+use crate::support::journal::{HasJournal as _, result_of};
+use crate::support::simulated::{Lab, name, standby};
+
+/// A lab in which this rule has guaranteed ten writes.
+fn with_guaranteed_writes(rules: Rules, rule: &str) -> Lab {
+    let mut lab = Lab::with(None);
+    lab.model.shared.rules = rules;
+    lab.observe("p", primary(rule, &BOTH, 0));
+    let range = IdRange {
+        client: 1,
+        first: 1,
+        last: 10,
+    };
+    lab.msg(Msg::Tried(vec![range]));
+    lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
+    lab.observe("p", primary(rule, &BOTH, 0));
+    lab
+}
+
+fn advice(lab: &Lab) -> Vec<String> {
+    lab.model
+        .first_group()
+        .advice()
+        .iter()
+        .map(ToString::to_string)
+        .collect()
+}
+
+fn fail(lab: &mut Lab, command: &str) {
+    lab.wait_ms(3_000);
+    lab.command(command);
+    lab.done(lab.model.shared.next_op - 1, Err("it failed".into()));
+}
+
+fn starts_work(effects: &[Effect]) -> bool {
+    effects.iter().any(|effect| matches!(effect, Effect::Run(..)))
+}
+
+#[test]
+fn promotion_that_the_rule_does_not_cover_breaks_no_guarantee() {
+    for (rule, commands) in [
+        ("ANY 1 (s1, s2)", &[][..]),
+        ("ANY 1 (*)", &["kill p", "kill s2"]),
+        ("ANY 1 (*)", &["kill p", "remove s2"]),
+    ] {
+        for (rules, wanted) in [(Rules::V3, "broken"), (Rules::default(), "sound")] {
+            let mut lab = with_guaranteed_writes(rules, rule);
+            for command in commands {
+                lab.command_ok(command);
+            }
+            taken_over(&mut lab, "s1");
+            assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), wanted, "{rules:?} {commands:?}");
+        }
+    }
+}
+
+#[test]
+fn late_result_of_a_restart_does_not_revive_a_killed_node() {
+    for (rules, is_down) in [(Rules::V3, false), (Rules::default(), true)] {
+        let mut lab = with_guaranteed_writes(rules, "");
+        lab.command("restart s1");
+        lab.command_ok("kill s1");
+        lab.done(1, Ok(OpOutput::Plain));
+        assert_eq!(lab.model.first_group().node(&name("s1")).unwrap().is_down(), is_down);
+    }
+}
+
+#[test]
+fn command_waits_for_an_earlier_one_that_would_undo_it() {
+    for (earlier, later, is_dependent) in [
+        ("switchover s1", "sync off", true),
+        ("sync off", "switchover s1", true),
+        ("sync off", "sync any 1 (s1)", true),
+        ("switchover s1", "remove s2", true),
+        ("follow s2 s1", "follow s2 p", true),
+        ("follow s2 p", "follow all s1", true),
+        ("follow s2 s1", "follow s1 p", false),
+        ("switchover s1", "kill s1", false),
+    ] {
+        for (rules, waits) in [(Rules::V3, false), (Rules::default(), is_dependent)] {
+            let mut lab = with_guaranteed_writes(rules, "");
+            lab.command(earlier);
+            assert_eq!(starts_work(&lab.command(later)), !waits, "{earlier}, {later}");
+            assert_eq!(
+                starts_work(&lab.done(1, Ok(OpOutput::Plain))),
+                waits,
+                "{earlier}, {later}"
+            );
+        }
+    }
+}
+
+#[test]
+fn failed_addition_leaves_no_node_behind() {
+    for (rules, is_listed) in [(Rules::V3, true), (Rules::default(), false)] {
+        let mut lab = with_guaranteed_writes(rules, "");
+        lab.command("add s3");
+        lab.observe("s3", standby(100));
+        lab.done(1, Err("it isn't streaming".into()));
+        assert_eq!(lab.model.first_group().node(&name("s3")).is_some(), is_listed);
+    }
+}
+
+#[test]
+fn step_that_has_failed_is_not_offered_again_until_something_changes() {
+    let mut lab = Lab::with(None);
+    lab.command_ok("kill s1");
+    for step in ["start s1", "rejoin s1", "rejoin s1 rebuild"] {
+        assert_eq!(advice(&lab), [step]);
+        fail(&mut lab, step);
+    }
+    assert!(advice(&lab).is_empty());
+
+    lab.command_ok("restart s2");
+    assert_eq!(advice(&lab), ["start s1"]);
+}
+
+#[test]
+fn frozen_former_primary_is_fenced_instead_of_thawed() {
+    let mut lab = Lab::with(None);
+    lab.state("p", NodeState::Frozen);
+    assert_eq!(advice(&lab), ["failover", "thaw p"]);
+
+    taken_over(&mut lab, "s1");
+    lab.observe("s1", primary("", &[], 0));
+    assert_eq!(advice(&lab), ["follow s2 s1", "fence p"]);
+}
+
+#[test]
+fn rule_that_cannot_be_met_is_weakened_only_as_a_last_resort() {
+    for (command, rule, wanted) in [
+        ("remove s2", "ANY 2 (s1, s2)", "add s2"),
+        ("follow s2 s1", "ANY 2 (s1, s2)", "follow s2 p"),
+        ("heartbeat off", "FIRST 2 (p, s1)", "sync first 2 (s1, s2)"),
+        ("heartbeat off", "ANY 3 (p, s1, s2)", "sync any 2 (s1, s2)"),
+    ] {
+        let mut lab = Lab::with(None);
+        lab.command(command);
+        lab.complete_last(OpOutput::Plain);
+        lab.observe("p", primary(rule, &BOTH[..1], 1));
+        assert_eq!(advice(&lab), [wanted], "{rule}");
+    }
+}
+
+#[test]
+fn removal_says_that_the_slot_is_left() {
+    let mut lab = Lab::with(None);
+    lab.command("remove s2");
+    lab.complete_last(OpOutput::SlotLeft(name("p")));
+    assert!(lab.has(result_of("remove s2"), Tone::Warn));
+    insta::assert_snapshot!(lab.last_message());
+}

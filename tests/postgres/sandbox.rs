@@ -1,0 +1,238 @@
+//! Combinations of ordinary commands that have gone wrong in the sandbox. Each test asserts its own point, and then
+//! ends like a random walk: the lab's advice must lead to a cluster that passes the after-check.
+
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::journal::Tone;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::verdict::Verdict;
+use replab_model::{Lab, Model};
+
+use crate::support::backends::DOCKER_LAB_SERVERS;
+use crate::support::harness::{Harness, name};
+use crate::support::journal::result_of;
+use crate::support::phrases;
+use crate::walk::Walk;
+
+everywhere! { WriterPlan::default();
+    split_brain_is_an_unsafe_election [as_processes: Short];
+    switchover_keeps_the_number_of_standbys [as_processes: Short];
+    weakened_rule_is_restored_after_a_rejoin;
+    standby_is_removed_while_its_upstream_is_down [in_docker_18: Extended];
+    restart_does_not_undo_fencing [as_processes: Short, in_docker_18: Extended];
+    restart_does_not_undo_a_kill;
+    switchover_does_not_undo_a_new_rule;
+    loss_after_a_rule_change_is_announced [as_processes: Short];
+    cut_off_clients_are_reported;
+    paused_standby_that_cannot_reconnect_is_explained;
+}
+
+on_backends! { (Topology::primary_with_standbys(2).with_archive(ArchiveMode::On).unwrap(), WriterPlan::default());
+    archive_is_repaired_after_a_split_brain;
+    archive_is_repaired_after_two_promotions_at_one_position;
+    broken_archive_command_is_reported_before_it_fails;
+}
+
+const RULE: &str = "SHOW synchronous_standby_names";
+
+/// Gives these commands one after the other, and waits until they have all ended.
+async fn complete(walk: &mut Walk, commands: &str) {
+    for command in commands.split("; ") {
+        walk.play(command).await;
+        walk.harness
+            .until_true(command, |model| model.shared.ops.is_empty())
+            .await;
+    }
+}
+
+async fn after(harness: Harness, commands: &str) -> Walk {
+    let mut walk = Walk::begin(harness, 0).await;
+    complete(&mut walk, commands).await;
+    walk
+}
+
+async fn until_finding(walk: &mut Walk, symptom: Symptom, cause: &str) {
+    let is_listed = |lab: &Lab| {
+        let nodes = lab.status().nodes;
+        let mut findings = nodes.iter().flat_map(|node| node.problems.iter().chain(&node.warnings));
+        findings
+            .any(|finding| finding.state == symptom.word() && finding.cause == cause)
+            .then_some(())
+    };
+    walk.harness.until_lab(cause, is_listed).await;
+}
+
+async fn until_more_writes(walk: &mut Walk) {
+    let before = walk.harness.model().ledger.counts().acked;
+    walk.harness
+        .until_true("writes", |model| model.ledger.counts().acked > before + 20)
+        .await;
+}
+
+fn advice(model: Model) -> Vec<String> {
+    model.advice().iter().map(ToString::to_string).collect()
+}
+
+async fn split_brain_is_an_unsafe_election(harness: Harness) {
+    let mut walk = after(harness, "sync first 1 (s1, s2); target p; promote s1").await;
+    until_more_writes(&mut walk).await;
+    assert_eq!(advice(walk.harness.model())[0], "fence p");
+    complete(&mut walk, "fence p; verify").await;
+
+    let model = walk.harness.model();
+    let verification = model.verification.as_ref().unwrap();
+    assert_eq!(verification.verdict, Verdict::Sound);
+    assert!(verification.lost > 0);
+    assert_eq!(verification.uncovered, [model.unsafe_election.clone().unwrap()]);
+    walk.finish().await;
+}
+
+async fn switchover_keeps_the_number_of_standbys(harness: Harness) {
+    let mut walk = after(harness, "sync first 2 (s1, s2); switchover s1").await;
+    assert_eq!(walk.harness.psql("s1", RULE).await, "FIRST 2 (s2, p)");
+    complete(&mut walk, "switchover s2").await;
+    assert_eq!(walk.harness.psql("s2", RULE).await, "FIRST 2 (p, s1)");
+    walk.finish().await;
+}
+
+async fn weakened_rule_is_restored_after_a_rejoin(harness: Harness) {
+    let mut walk = after(harness, "sync any 2 (s1, s2); stop p; failover").await;
+    walk.harness.assert_entry(result_of("failover"), Tone::Warn);
+    until_finding(&mut walk, Symptom::RuleWeakened, "rule-weakened-at-promotion").await;
+    assert_eq!(advice(walk.harness.model()), ["rejoin p"]);
+
+    complete(&mut walk, "rejoin p").await;
+    walk.harness
+        .until_true("the way back", |model| advice(model) == ["sync any 2 (s2, p)"])
+        .await;
+    walk.finish().await;
+}
+
+async fn standby_is_removed_while_its_upstream_is_down(harness: Harness) {
+    let mut walk = after(harness, "kill p; remove s2; start p").await;
+    assert!(walk.harness.model().node(&name("s2")).is_none());
+    until_finding(&mut walk, Symptom::SlotAbandoned, "slot-inactive").await;
+    walk.finish().await;
+}
+
+async fn restart_does_not_undo_fencing(harness: Harness) {
+    assert_restart_is_cancelled_by(harness, "failover").await;
+}
+
+async fn restart_does_not_undo_a_kill(harness: Harness) {
+    assert_restart_is_cancelled_by(harness, "kill p").await;
+}
+
+async fn assert_restart_is_cancelled_by(harness: Harness, command: &str) {
+    let mut walk = after(harness, "freeze s2").await;
+    walk.play("restart p &").await;
+    until_finding(&mut walk, Symptom::Stopping, "shutdown-waits-for-receivers").await;
+    complete(&mut walk, command).await;
+
+    assert!(walk.harness.try_psql("p", "SELECT").await.is_err());
+    assert!(walk.harness.model().node(&name("p")).unwrap().is_down());
+    walk.finish().await;
+}
+
+async fn switchover_does_not_undo_a_new_rule(harness: Harness) {
+    let mut walk = after(harness, "sync any 1 (s1, s2)").await;
+    walk.play("switchover s1 &").await;
+    complete(&mut walk, "sync any 2 (p, s2)").await;
+    assert_eq!(walk.harness.psql("s1", RULE).await, "ANY 2 (p, s2)");
+    walk.finish().await;
+}
+
+async fn loss_after_a_rule_change_is_announced(harness: Harness) {
+    let mut walk = after(harness, "sync first 1 (s1); stop s2").await;
+    until_more_writes(&mut walk).await;
+    complete(&mut walk, "kill s1; sync first 1 (s2); kill p; start s2").await;
+    until_finding(&mut walk, Symptom::FailoverMayLose, "rule-changed").await;
+    assert_eq!(advice(walk.harness.model()), ["start p", "start s1"]);
+
+    complete(&mut walk, "failover; verify").await;
+    walk.harness
+        .assert_mentions_in(&result_of("failover"), phrases::WRITES_MAY_BE_LOST);
+    assert!(walk.harness.model().verification.as_ref().unwrap().lost > 0);
+    walk.finish().await;
+}
+
+async fn archive_is_repaired_after_a_split_brain(harness: Harness) {
+    let mut walk = after(harness, "promote s1; archive switch; fence s1").await;
+    until_finding(&mut walk, Symptom::CannotRestore, "foreign-timeline").await;
+    walk.finish().await;
+}
+
+async fn archive_is_repaired_after_two_promotions_at_one_position(harness: Harness) {
+    let mut walk = after(
+        harness,
+        "stop p; promote s1; archive switch; promote s2; archive switch",
+    )
+    .await;
+    until_finding(&mut walk, Symptom::NotArchiving, "archive-command-fails").await;
+    walk.finish().await;
+}
+
+async fn broken_archive_command_is_reported_before_it_fails(harness: Harness) {
+    let mut walk = after(harness, "archive fail s1").await;
+    until_finding(&mut walk, Symptom::ArchiveWillFail, "archive-fault").await;
+    walk.finish().await;
+}
+
+async fn cut_off_clients_are_reported(harness: Harness) {
+    let mut walk = after(harness, "cut client p").await;
+    until_finding(&mut walk, Symptom::NoWrites, "link-fault").await;
+    assert_eq!(advice(walk.harness.model()), ["heal"]);
+    walk.finish().await;
+}
+
+async fn paused_standby_that_cannot_reconnect_is_explained(harness: Harness) {
+    let mut walk = after(harness, "replay pause s1; restart p").await;
+    until_finding(&mut walk, Symptom::NotConnected, "replay-paused").await;
+    walk.finish().await;
+}
+
+#[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
+async fn subscription_to_a_former_primary_is_reconnected() {
+    let Some(harness) = Harness::in_docker(18, Topology::with_primaries(2, 1), WriterPlan::default()).await else {
+        return;
+    };
+    let mut walk = after(harness, "freeze b; kill a; failover in a; thaw b").await;
+    until_finding(&mut walk, Symptom::NotConnected, "former-primary").await;
+    walk.finish().await;
+}
+
+#[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
+async fn nodes_whose_containers_were_removed_are_replaced() {
+    let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), WriterPlan::default()).await else {
+        return;
+    };
+    let mut walk = Walk::begin(harness, 0).await;
+
+    remove_container(&mut walk, "s2").await;
+    until_finding(&mut walk, Symptom::Down, "container-removed").await;
+    assert_eq!(advice(walk.harness.model()), ["remove s2"]);
+    assert!(
+        walk.harness
+            .try_command("rejoin s2")
+            .await
+            .unwrap_err()
+            .contains("`remove s2`")
+    );
+
+    remove_container(&mut walk, "p").await;
+    walk.finish().await;
+}
+
+async fn remove_container(walk: &mut Walk, node: &str) {
+    let container = format!("replab-{}-{node}", walk.harness.model().shared.lab);
+    let engine = crate::support::env::raw_engine().await.unwrap();
+    let options = bollard::query_parameters::RemoveContainerOptionsBuilder::new()
+        .force(true)
+        .v(true)
+        .build();
+    engine.remove_container(&container, Some(options)).await.unwrap();
+    walk.harness
+        .until_true("its removal", |model| model.node(&name(node)).unwrap().is_gone)
+        .await;
+}

@@ -1,0 +1,306 @@
+//! Seeded random walks through the sandbox.
+//!
+//! A walk gives twelve random commands, some of them before the previous one has ended, and compares the screen with
+//! SQL in between. It then repairs the cluster using only the lab's advice, and ends with the after-check. A failure
+//! prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
+
+mod commands;
+mod outcome;
+mod repair;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::command::{Command, CommandOrigin, RuleCommand};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::patroni::PatroniPlan;
+use replab_model::cluster::work::ledger::{WriteIds, ids_union};
+use replab_model::vocabulary::rng::SeededRng;
+use replab_model::vocabulary::text::shell_quote;
+use replab_model::{Lab, OpId, POSTGRES};
+
+use crate::after_check::{Baseline, Expected};
+use crate::oracle::play::capture;
+use crate::runner::{Declaration, Test, Tier, on_two_workers};
+use crate::support::backends::DOCKER_LAB_SERVERS;
+use crate::support::harness::Harness;
+use crate::support::patroni::INSTALLED;
+
+/// The table of the after-check.
+pub const TABLE: &str = "replab.orders";
+
+const STEPS: usize = 12;
+const OVERLAP_PERCENT: u64 = 20;
+/// Like an impatient user, a walk gives the next command after this long, even if the last one is still running.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy)]
+enum Shape {
+    Standbys,
+    CascadeWithArchive,
+    Primaries,
+    Patroni,
+}
+
+/// The labs that the seeds use in turn: the name, the shape, and whether it runs in Docker.
+const LABS: [(&str, Shape, bool); 10] = [
+    ("standbys", Shape::Standbys, false),
+    ("cascade", Shape::CascadeWithArchive, false),
+    ("docker-primaries", Shape::Primaries, true),
+    ("standbys", Shape::Standbys, false),
+    ("primaries", Shape::Primaries, false),
+    ("patroni", Shape::Patroni, false),
+    ("standbys", Shape::Standbys, false),
+    ("docker-cascade", Shape::CascadeWithArchive, true),
+    ("standbys", Shape::Standbys, false),
+    ("cascade", Shape::CascadeWithArchive, false),
+];
+
+/// One test for each of the usual seeds, or for each seed in `REPLAB_WALK_SEEDS`.
+pub fn generate() -> Vec<Test> {
+    let usual_tier = |seed| match seed {
+        0..3 => Tier::Short,
+        3..10 => Tier::Extended,
+        _ => Tier::Nightly,
+    };
+    let seeds: Vec<(u64, Tier)> = match std::env::var("REPLAB_WALK_SEEDS") {
+        Ok(list) => list
+            .split_whitespace()
+            .map(|seed| (seed.parse().expect("a seed"), Tier::Extended))
+            .collect(),
+        Err(_) => (0..40).map(|seed| (seed, usual_tier(seed))).collect(),
+    };
+
+    let mut tests = Vec::new();
+    for (seed, tier) in seeds {
+        let (name, shape, in_docker) = LABS[seed as usize % LABS.len()];
+        let declaration = if in_docker {
+            Declaration::of(tier).servers(DOCKER_LAB_SERVERS)
+        } else {
+            Declaration::of(tier).without_docker()
+        };
+        let run = move || on_two_workers(Box::pin(run(seed, shape, in_docker)));
+        tests.push(Test::new(format!("walk/{name}/{seed:02}"), declaration, run));
+    }
+    tests
+}
+
+async fn run(seed: u64, shape: Shape, in_docker: bool) {
+    let Some(harness) = Box::pin(start_lab(shape, in_docker)).await else {
+        return;
+    };
+    let mut walk = Walk::begin(harness, seed).await;
+    match std::env::var("REPLAB_WALK_COMMANDS") {
+        Ok(list) => walk.play(&list).await,
+        Err(_) => walk.improvise().await,
+    }
+    walk.finish().await;
+}
+
+async fn start_lab(shape: Shape, in_docker: bool) -> Option<Harness> {
+    let writer = WriterPlan::default();
+    let mut topology = Topology::primary_with_standbys(3);
+    match shape {
+        Shape::Standbys => {}
+        Shape::CascadeWithArchive => {
+            topology.nodes[3].upstream = Some(topology.nodes[1].name.clone());
+            topology.archive = ArchiveMode::On;
+        }
+        Shape::Primaries => topology = Topology::with_primaries(2, 1),
+        Shape::Patroni => {
+            let topology = Topology::under_patroni(PatroniPlan {
+                etcd_members: 1,
+                haproxy: false,
+            });
+            return Harness::under_patroni(INSTALLED, (topology, writer), None).await;
+        }
+    }
+
+    if in_docker {
+        Harness::in_docker(POSTGRES, topology, writer).await
+    } else if topology.min_postgres_major().is_some() {
+        Harness::of_processes_on(POSTGRES, topology, writer).await
+    } else {
+        Harness::of_processes(topology, writer).await
+    }
+}
+
+/// Where the servers archive their WAL, if the lab was started with an archive.
+pub fn archive_directory(harness: &Harness) -> Option<String> {
+    let has_archive = !harness.session.lab.shared.topology.archive.is_off();
+    has_archive.then(|| format!("{}/wal", harness.session.context.runtime.store_path()))
+}
+
+/// The commands so far, which are printed if the test fails.
+struct History {
+    seed: u64,
+    commands: Vec<String>,
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!(
+                "REPLAB_WALK_SEEDS={} REPLAB_WALK_COMMANDS={}",
+                self.seed,
+                shell_quote(&self.commands.join("; "))
+            );
+        }
+    }
+}
+
+pub struct Walk {
+    pub harness: Harness,
+    rng: SeededRng,
+    history: History,
+    baseline: Baseline,
+    /// For each `sync` command: the number of its group, and how many standbys it asked for.
+    requested_rules: BTreeMap<OpId, (usize, u32)>,
+    /// The operations that have succeeded.
+    succeeded: BTreeSet<OpId>,
+    /// Every write that a synchronous rule has guaranteed at some time.
+    guaranteed: WriteIds,
+}
+
+impl Walk {
+    pub async fn begin(mut harness: Harness, seed: u64) -> Self {
+        let topology = &harness.session.lab.shared.topology;
+        let primary = topology.primary().unwrap().to_string();
+        let expected = Expected {
+            servers: topology.nodes.iter().map(|node| (node.name.to_string(), 0)).collect(),
+            archive: None,
+        };
+        Self {
+            baseline: Baseline::record(&mut harness, TABLE, &primary, &expected).await,
+            harness,
+            rng: SeededRng::new(seed, 0),
+            history: History {
+                seed,
+                commands: Vec::new(),
+            },
+            requested_rules: BTreeMap::new(),
+            succeeded: BTreeSet::new(),
+            guaranteed: WriteIds::new(),
+        }
+    }
+
+    /// Gives these commands, which are separated by semicolons. One that ends with `&` isn't waited for.
+    pub async fn play(&mut self, list: &str) {
+        for text in list.split(';').map(str::trim) {
+            let command = text.trim_end_matches('&').parse().unwrap();
+            if let Err(why) = self.step(command, text.ends_with('&')).await {
+                self.fail(&format!("`{text}` was refused: {why}"));
+            }
+        }
+    }
+
+    /// Repairs the cluster by following the lab's advice, and checks the result.
+    pub async fn finish(mut self) {
+        self.follow_advice().await;
+        self.compare_screen_with_sql().await;
+        self.run_after_check().await;
+        self.check_losses().await;
+        self.harness.close().await;
+    }
+
+    async fn improvise(&mut self) {
+        // Most walks begin with a rule, so that there is a guarantee to lose.
+        if self.rng.chance(70) {
+            let group = self.harness.model();
+            let sync: Command = format!("sync {}", commands::draw_rule(group, &mut self.rng))
+                .parse()
+                .unwrap();
+            let sync = sync.for_group(group.group_name.as_ref());
+            self.step(sync, false).await.ok();
+        }
+
+        while self.history.commands.len() < STEPS {
+            if let Some(command) = commands::draw(&self.harness.session.lab, &mut self.rng) {
+                let overlaps = self.rng.chance(OVERLAP_PERCENT);
+                self.step(command, overlaps).await.ok();
+            }
+        }
+    }
+
+    /// Fails if the command is refused. One that is accepted may fail, as a user's may.
+    async fn step(&mut self, command: Command, overlaps: bool) -> Result<(), String> {
+        let ops = self.submit(command)?;
+        if overlaps {
+            self.history.commands.last_mut().unwrap().push_str(" &");
+            let delay = Duration::from_millis(self.rng.below(100));
+            self.wait_for_ops(&ops, delay).await;
+        } else {
+            self.wait_for_ops(&ops, PATIENCE).await;
+            self.compare_screen_with_sql().await;
+        }
+        Ok(())
+    }
+
+    fn submit(&mut self, command: Command) -> Result<Vec<OpId>, String> {
+        self.record_progress();
+        let text = command.to_string();
+        let ops = self.harness.session.submit(command, CommandOrigin::User)?;
+        self.history.commands.push(text);
+
+        for (id, op) in &self.harness.session.lab.shared.ops {
+            if let Some(Command::Rule(RuleCommand::Sync(rule))) = &op.command {
+                self.requested_rules
+                    .insert(*id, (op.group, rule.required_confirmations()));
+            }
+        }
+        Ok(ops)
+    }
+
+    /// Keeps what the lab will forget.
+    fn record_progress(&mut self) {
+        let lab = &self.harness.session.lab;
+        let successes = lab.shared.finished_ops.iter().filter(|(_, error)| error.is_none());
+        self.succeeded.extend(successes.map(|(id, _)| *id));
+        for group in lab.iter() {
+            self.guaranteed = ids_union(&self.guaranteed, &group.ledger.guaranteed);
+        }
+    }
+
+    async fn wait_for_ops(&mut self, ops: &[OpId], timeout: Duration) {
+        self.wait_until(timeout, |lab| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
+            .await;
+    }
+
+    /// Returns whether the condition held within the timeout.
+    async fn wait_until(&mut self, timeout: Duration, holds: impl Fn(&Lab) -> bool) -> bool {
+        let end = Instant::now() + timeout;
+        let probe = |lab: &Lab| {
+            if holds(lab) {
+                Some(true)
+            } else {
+                (Instant::now() >= end).then_some(false)
+            }
+        };
+        let has_held = self.harness.until_lab("a condition or its timeout", probe).await;
+        self.record_progress();
+        has_held
+    }
+
+    async fn compare_screen_with_sql(&mut self) {
+        let captured = capture(&mut self.harness, &BTreeSet::new()).await;
+        if let Some(finding) = captured.findings().first() {
+            self.fail(&format!("false statement: {}\n{captured:?}", finding.text));
+        }
+    }
+
+    fn lab(&self) -> &Lab {
+        &self.harness.session.lab
+    }
+
+    fn fail(&self, why: &str) -> ! {
+        println!("{}", self.harness.journal());
+        for node in self.lab().status().nodes {
+            for finding in node.findings() {
+                println!("why: {}", finding.describe());
+            }
+        }
+        panic!("{why}");
+    }
+}

@@ -1,0 +1,114 @@
+//! Checks a repaired cluster. A difference or a loss passes only if the lab has announced it.
+
+use std::time::Duration;
+
+use replab_model::Model;
+use replab_model::cluster::journal::{EntryKind, JournalEntry};
+use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_model::cluster::work::verdict::Verdict;
+
+use super::{Walk, archive_directory};
+use crate::after_check::{Difference, Expected, Rule};
+use crate::support::phrases;
+
+/// Patroni advances its slots only once in each cycle.
+const AFTER_CHECK_TIMEOUT: Duration = Duration::from_secs(40);
+
+impl Walk {
+    pub(super) async fn run_after_check(&mut self) {
+        let mut expected = Expected {
+            archive: archive_directory(&self.harness),
+            ..Expected::default()
+        };
+        let mut announced = Vec::new();
+        for group in self.lab().iter() {
+            let standbys = self.requested_standbys(group.number);
+            expected
+                .servers
+                .extend(group.members().map(|node| (node.name.to_string(), standbys)));
+            if has_announced_other_rule(group, standbys) {
+                announced.extend(group.primary.as_ref().map(ToString::to_string));
+            }
+        }
+
+        let passes = |found: &Difference| found.rule == Rule::CommitsWait && announced.contains(&found.server);
+        let all_pass = |found: &[Difference]| found.iter().all(passes);
+        let found = self
+            .baseline
+            .check(&mut self.harness, &expected, AFTER_CHECK_TIMEOUT, all_pass)
+            .await;
+        if let Some(Difference { rule, server, found }) = found.iter().find(|found| !passes(found)) {
+            self.fail(&format!("after-check: {rule:?} doesn't hold on {server}: {found}"));
+        }
+    }
+
+    /// How many standbys the last successful `sync` of a group has asked for.
+    fn requested_standbys(&self, group: usize) -> u32 {
+        let mut requests = self.requested_rules.iter();
+        let last = requests.rfind(|(id, (number, _))| *number == group && self.succeeded.contains(id));
+        last.map_or(0, |(_, (_, standbys))| *standbys)
+    }
+
+    /// Counts the lost writes with SQL, and compares that with `verify` and with what the lab has announced.
+    pub(super) async fn check_losses(&mut self) {
+        self.harness.command("verify").await;
+        for number in 0..self.lab().group_count() {
+            let group = self.lab().group_at(number);
+            let verification = group.verification.clone().unwrap();
+            let acknowledged = ids_union(&group.ledger.acked, &group.ledger.warned);
+            let primary = group.primary.as_ref().unwrap().to_string();
+            let lost = ids_difference(&acknowledged, &self.writes_on(&primary).await);
+
+            if verification.verdict != Verdict::Sound || verification.lost != count(&lost) {
+                self.fail(&format!(
+                    "wrong verdict: {} writes are lost, and verify says: {}",
+                    count(&lost),
+                    verification.headline()
+                ));
+            }
+
+            let synchronous = count(&ids_intersection(&lost, &self.guaranteed));
+            let mut entries = self.lab().shared.journal.entries();
+            if synchronous > 0 && !entries.any(|entry| entry.text.contains(phrases::WRITES_MAY_BE_LOST)) {
+                self.fail(&format!("silent loss of {synchronous} synchronous writes"));
+            }
+        }
+    }
+
+    async fn writes_on(&mut self, server: &str) -> WriteIds {
+        let rows = self
+            .harness
+            .psql(server, "SELECT client, seq FROM replab.writes ORDER BY 1, 2")
+            .await;
+        let mut ids = WriteIds::new();
+        for (client, sequence) in rows.lines().filter_map(|row| row.split_once('|')) {
+            let sequence = sequence.parse().unwrap();
+            ids.entry(client.parse().unwrap())
+                .or_default()
+                .insert(sequence, sequence);
+        }
+        ids
+    }
+}
+
+/// A weaker rule needs a warning that is still shown. For a stronger one, it is enough that a promotion has named it, or
+/// that it was set on this server before a split brain.
+fn has_announced_other_rule(group: Model, requested: u32) -> bool {
+    let rule = group.write_target_rule().unwrap();
+    if rule.required_confirmations() < requested {
+        let symptoms = [Symptom::NotSynchronous, Symptom::RuleWeakened];
+        return group
+            .findings()
+            .iter()
+            .any(|finding| symptoms.contains(&finding.symptom));
+    }
+
+    let brings_own_rule = |entry: &JournalEntry| match &entry.kind {
+        EntryKind::CommandDone(command) if command.promoted_standby().is_some() => {
+            entry.text.contains(&rule.to_setting_value())
+        }
+        kind => matches!(kind, EntryKind::SecondPrimary(_)),
+    };
+    rule.required_confirmations() > requested && group.shared.journal.entries().any(brings_own_rule)
+}

@@ -1,0 +1,67 @@
+//! Repairs a cluster using only the lab's advice.
+
+use std::time::{Duration, Instant};
+
+use replab_model::cluster::command::Command;
+use replab_model::{Lab, Model};
+
+use super::{PATIENCE, Walk};
+
+/// Advice that needs more steps than this is going round in circles.
+const MAX_STEPS: usize = 30;
+/// The same goes for a command that is still advised after it has run this often in a row.
+const MAX_REPEATS: usize = 2;
+/// Without advice, the cluster must recover on its own within this time. It is longer than `wal_sender_timeout`.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(100);
+/// A user needs this long to read advice, or to believe that the cluster is healthy.
+const READING_TIME: Duration = Duration::from_millis(1_500);
+
+fn advice_of(lab: &Lab) -> Vec<Command> {
+    lab.iter().flat_map(Model::advice).collect()
+}
+
+/// Whether the lab calls itself healthy, and has nothing more to do, to advise or to report.
+fn is_repaired(lab: &Lab) -> bool {
+    let has_reported_all = |group: Model| {
+        let symptoms: usize = group.nodes.iter().map(|node| node.symptoms.len()).sum();
+        symptoms == group.findings().len()
+    };
+    lab.shared.ops.is_empty() && lab.iter().all(has_reported_all) && lab.status().healthy && advice_of(lab).is_empty()
+}
+
+impl Walk {
+    /// Follows the advice in a random order, because a user may start with any finding.
+    pub(super) async fn follow_advice(&mut self) {
+        let mut steps = 0;
+        let mut last_step_at = Instant::now();
+        while last_step_at.elapsed() < RECOVERY_TIMEOUT {
+            let advice = advice_of(self.lab());
+            let was_repaired = is_repaired(self.lab());
+            self.wait_until(READING_TIME, |lab| was_repaired && !is_repaired(lab))
+                .await;
+            if was_repaired && is_repaired(self.lab()) {
+                println!("repaired in {steps} steps");
+                return;
+            }
+
+            let mut lasting = advice_of(self.lab());
+            lasting.retain(|command| advice.contains(command));
+            let Some(command) = self.rng.pick(&lasting) else {
+                continue;
+            };
+            steps += 1;
+            if steps > MAX_STEPS || self.history.commands.ends_with(&vec![command.to_string(); MAX_REPEATS]) {
+                self.fail("dead end: the advice never leads to a healthy cluster");
+            }
+
+            match self.submit(command.clone()) {
+                Ok(ops) => {
+                    self.wait_for_ops(&ops, PATIENCE).await;
+                }
+                Err(why) => self.fail(&format!("the advice `{command}` was refused: {why}")),
+            }
+            last_step_at = Instant::now();
+        }
+        self.fail("dead end: the cluster isn't healthy, and there is no advice");
+    }
+}
