@@ -24,6 +24,7 @@ everywhere! { WriterPlan::default();
     restart_does_not_undo_a_kill;
     switchover_does_not_undo_a_new_rule;
     loss_after_a_rule_change_is_announced [as_processes: Short];
+    loss_is_announced_while_an_election_waits;
     cut_off_clients_are_reported;
     paused_standby_that_cannot_reconnect_is_explained;
 }
@@ -154,6 +155,16 @@ async fn loss_after_a_rule_change_is_announced(harness: Harness) {
     walk.harness
         .assert_mentions_in(&result_of("failover"), phrases::WRITES_MAY_BE_LOST);
     assert!(walk.harness.model().verification.as_ref().unwrap().lost > 0);
+    walk.finish().await;
+}
+
+async fn loss_is_announced_while_an_election_waits(harness: Harness) {
+    let mut walk = after(harness, "sync first 1 (s1); stop s2").await;
+    until_more_writes(&mut walk).await;
+    complete(&mut walk, "kill s1; sync first 1 (s2); kill p").await;
+    walk.play("auto-failover on").await;
+    until_finding(&mut walk, Symptom::FailoverMayLose, "rule-changed").await;
+    assert_eq!(advice(walk.harness.model())[0], "start p");
     walk.finish().await;
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod acked_wal;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod comparison;
-pub(crate) mod durability_guarantee;
+pub mod durability_guarantee;
 pub mod exam;
 pub mod history;
 pub mod ledger;

@@ -88,7 +88,10 @@ impl CommandHandler for HandoverCommand {
                 }
                 let split_brain = model.view().split_brain_risk(node);
                 op.unsafe_election = split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared.rules));
-                warn_of_earlier_rule(model, node);
+                op.loss_risk = op
+                    .unsafe_election
+                    .clone()
+                    .or_else(|| model.view().sampled_earlier_rule_risk(node));
             }
             Self::Switchover(node) => {
                 role_changes::warn_before_switchover(model, node);
@@ -97,7 +100,8 @@ impl CommandHandler for HandoverCommand {
             Self::Failover { .. } => {
                 poll_standbys::start_requested_handover(model, id, HandoverKind::Failover(FailoverCause::Ordered));
             }
-            Self::AutoFailover(_) | Self::Fence(_) => {}
+            Self::Fence(node) => op.loss_risk = successor_of_fenced(model.view(), node).map(|(_, why)| why),
+            Self::AutoFailover(_) => {}
         }
         Vec::new()
     }
@@ -116,7 +120,9 @@ impl CommandHandler for HandoverCommand {
             }
             (Self::Fence(node), _) => {
                 model.set_node_state_after(ended.id, node, NodeState::Exited(Some(137)));
-                return on_fenced(model, node);
+                if let Some((other, why)) = successor_of_fenced(model.view(), node) {
+                    return promotion::become_primary(model, &other, Some(why));
+                }
             }
             (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(handover)) => {
                 promotion::on_handover_succeeded(model, ended.id, handover);
@@ -131,10 +137,13 @@ impl CommandHandler for HandoverCommand {
             (Self::Promote(n), OpOutput::Restore(output)) => restore::describe_copy_promotion(model, n, output),
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
                 let (tone, text) = model.describe_promotion(n, *timeline, *fork, names);
-                (tone, text + &describe_loss_risk(ended.op.unsafe_election.as_ref()))
+                (tone, text + &describe_loss_risk(ended.op.loss_risk.as_ref()))
             }
             (_, OpOutput::HandedOver(handover)) => describe_handover(model, handover),
-            (Self::Fence(n), _) => (Tone::Warn, describe_fence(model, n)),
+            (Self::Fence(n), _) => (
+                Tone::Warn,
+                describe_fence(model, n) + &describe_loss_risk(ended.op.loss_risk.as_ref()),
+            ),
             _ => (Tone::Plain, format!("{self}: done")),
         }
     }
@@ -319,16 +328,14 @@ fn runs_as_primary(node: &Node) -> bool {
     node.is_running() && node.is_primary()
 }
 
-/// If the fenced node was the lab's primary, the other primary replaces it.
-fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
+/// If the fenced node is the lab's primary, the other primary replaces it. Returns that one, and the loss risk.
+fn successor_of_fenced(model: Model, name: &NodeName) -> Option<(NodeName, String)> {
     if model.primary.as_ref() != Some(name) {
-        return Vec::new();
+        return None;
     }
-    let Some(other) = other_primary(model.view(), name) else {
-        return Vec::new();
-    };
-
-    promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
+    let other = other_primary(model, name)?;
+    let why = format!("{name} was fenced, and {other} was kept");
+    Some((other, why))
 }
 
 fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) {
@@ -338,7 +345,7 @@ fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) 
         .map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let last = model.handovers.last();
     let risk = last.and_then(|last| last.loss_risk.as_ref().or(last.earlier_rule_risk.as_ref()));
-    let (tone, rule) = describe_carried_rule(model, &handover.names);
+    let (tone, rule) = describe_carried_rule(last.map_or("", |last| &last.old_rule), &handover.names);
 
     let text = format!(
         "{name} is the primary on timeline {}{fork}; {rule}{}",
@@ -348,9 +355,10 @@ fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) 
     (if risk.is_some() { Tone::Warn } else { tone }, text)
 }
 
-/// Compares the new primary's `synchronous_standby_names` with the rule from before.
-fn describe_carried_rule(model: Model, names: &str) -> (Tone, String) {
-    if let Some(earlier) = model.weakened_rule().map(SyncRule::to_setting_value) {
+/// Compares the new primary's `synchronous_standby_names` with the old primary's.
+fn describe_carried_rule(earlier: &str, names: &str) -> (Tone, String) {
+    let [old, new] = [earlier, names].map(|text| SyncRule::from_setting(text).unwrap_or_default());
+    if new.required_confirmations() < old.required_confirmations() {
         let text = if names.is_empty() {
             format!("the rule {earlier} lists no other standby and was removed: commits won't wait for a standby")
         } else {
@@ -364,8 +372,7 @@ fn describe_carried_rule(model: Model, names: &str) -> (Tone, String) {
 
     let has_spare =
         |rule: &SyncRule| rule.has_wildcard() || rule.names().len() > rule.required_confirmations() as usize;
-    let had_spare = model.rule_before_promotion.as_ref().is_some_and(has_spare);
-    if had_spare && !model.primary_sync_rule().as_ref().is_some_and(has_spare) {
+    if has_spare(&old) && !has_spare(&new) {
         return (
             Tone::Warn,
             format!("the rule was carried over: {names}, with no spare standby left"),
@@ -377,20 +384,6 @@ fn describe_carried_rule(model: Model, names: &str) -> (Tone, String) {
 /// The sentence that ends the result of a promotion with this risk.
 fn describe_loss_risk(risk: Option<&String>) -> String {
     risk.map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"))
-}
-
-/// Warns if a standby that is about to be promoted may be missing writes that an earlier rule guaranteed.
-fn warn_of_earlier_rule(model: &mut ModelMut, name: &NodeName) {
-    if let Some(standby) = model.node(name).filter(|node| node.is_standby())
-        && let Some(sample) = &standby.sample
-        && let Some(why) = model.view().earlier_rule_risk(name, sample.wal)
-    {
-        model.log(
-            EntryKind::RiskyRoleChange,
-            Tone::Warn,
-            format!("acknowledged writes may be lost: {why}"),
-        );
-    }
 }
 
 fn describe_fence(model: Model, name: &NodeName) -> String {

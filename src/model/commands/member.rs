@@ -202,8 +202,11 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     }
 
     let has_wildcard = model.primary_sync_rule().is_some_and(|rule| rule.has_wildcard());
-    if has_wildcard && model.shared.rules.wildcard_includes_absent_standbys() {
-        model.rule_coverage.record_membership_change();
+    let could_confirm = model
+        .node(name)
+        .is_some_and(|node| node.is_standby() && node.upstream == model.primary);
+    if has_wildcard && could_confirm && model.shared.rules.wildcard_includes_absent_standbys() {
+        model.rule_coverage.record_removal(name);
     }
 
     model.removed_nodes.insert(name.clone());

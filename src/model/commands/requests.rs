@@ -2,12 +2,16 @@
 //! command wrongly, the command waits for the next sample. It also waits for an earlier command that would undo it.
 
 use crate::cluster::command::{Command, CommandOrigin, HandoverCommand, MemberCommand, PrimaryEffect, RuleCommand};
+use crate::cluster::failover::handover::Handover;
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
 use crate::commands::handler::{self, Started, ValidationResult};
 use crate::commands::heal;
 use crate::{Model, ModelMut, Op, OpId};
+
+/// A switchover usually stops the old primary in some tenths of a second.
+const SLOW_SHUTDOWN_MS: u64 = 1_500;
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
 pub type Accepted = (Vec<OpId>, Vec<Effect>);
@@ -34,7 +38,7 @@ pub fn start_or_defer_command(
     origin: CommandOrigin,
 ) -> Result<Accepted, String> {
     let verdict = admit_by_latest_samples(model.view(), &command);
-    if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), &command) {
+    if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), None, &command) {
         let id = model.shared.next_op_id();
         let op = Op {
             deferred: true,
@@ -57,13 +61,28 @@ fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationRes
 }
 
 /// Whether the command is deferred until one that is in progress has ended. Faults never wait: `drive/halts.rs` keeps
-/// an earlier command from undoing those.
-fn must_wait_for_earlier(model: Model, command: &Command) -> bool {
+/// an earlier command from undoing those. `id` is the command's own, if it has been deferred before.
+fn must_wait_for_earlier(model: Model, id: Option<OpId>, command: &Command) -> bool {
     // An election may wait indefinitely, and Patroni orders its own changes.
     if !model.shared.rules.keeps_command_order() || model.waiting_election().is_some() || model.patroni.is_some() {
         return false;
     }
-    model.active_commands().any(|earlier| depends_on(command, earlier))
+    // Repointing or removing a slow standby is how a user ends a shutdown that is waiting for it.
+    let is_stuck = |handover: &Handover| {
+        handover.detected.is_none() && model.shared.now.ms_since(handover.started_at) >= SLOW_SHUTDOWN_MS
+    };
+    if matches!(command, Command::Member(_)) && model.active_handover().is_some_and(is_stuck) {
+        return false;
+    }
+
+    model.shared.ops.iter().any(|(other_id, other)| {
+        let is_earlier = other.group == model.number && id.is_none_or(|id| *other_id < id);
+        is_earlier
+            && other
+                .command
+                .as_ref()
+                .is_some_and(|earlier| depends_on(command, earlier))
+    })
 }
 
 /// Whether running both commands at once could lose the effect of either.
@@ -104,7 +123,9 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
 
         let Some(command) = op.command.clone() else { continue };
         let verdict = admit_by_latest_samples(model.view(), &command);
-        if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), &command) {
+        if must_wait_for_sample(model.view(), &command, &verdict)
+            || must_wait_for_earlier(model.view(), Some(id), &command)
+        {
             model.shared.ops.insert(id, op);
             continue;
         }

@@ -79,12 +79,10 @@ impl Model<'_> {
     /// running ones are the quickest to repair.
     fn rank_of_finding(self, finding: &Finding) -> u8 {
         let node = finding.node;
-        let is_awaited = self
-            .waiting_election()
-            .is_some_and(|election| election.waits_for.contains(&node.name.to_string()));
+        let is_awaited = self.is_awaited_by_election(node);
         if !finding.is_problem() {
             4
-        } else if is_awaited {
+        } else if is_awaited && self.takeover_risk().is_none() {
             0
         } else if finding.symptom == Symptom::SecondPrimary || self.is_failed_primary(node) {
             1
@@ -95,6 +93,11 @@ impl Model<'_> {
         }
     }
 
+    fn is_awaited_by_election(self, node: &Node) -> bool {
+        self.waiting_election()
+            .is_some_and(|election| election.waits_for.contains(&node.name.to_string()))
+    }
+
     fn is_failed_primary(self, node: &Node) -> bool {
         self.primary.as_ref() == Some(&node.name) && node.has_failed()
     }
@@ -102,7 +105,15 @@ impl Model<'_> {
     /// Replaces the lab command that a finding's cause has named with the one to run now.
     pub(super) fn choose_lab_commands(self, finding: &Finding, diagnosis: &mut Diagnosis) {
         let in_words = |command: Command| command.for_group(self.group_name.as_ref()).to_string();
-        diagnosis.lab_alternative = self.replacement_of_primary(finding).map(in_words);
+        if let Some(step) = self.replacement_of_primary(finding) {
+            diagnosis.explanation.extend(step.warning);
+            diagnosis.lab_alternative = Some(in_words(step.command));
+        }
+        if self.is_awaited_by_election(finding.node)
+            && let Some(why) = self.sampled_earlier_rule_risk(&finding.node.name)
+        {
+            diagnosis.explanation += &format!(" Once it responds, the failover may lose acknowledged writes: {why}.");
+        }
 
         let named: Option<Command> = diagnosis.lab_command.take().and_then(|text| text.parse().ok());
         let fix = named.map(Step::new).or_else(|| self.fix_from_cluster(finding));
@@ -146,7 +157,7 @@ impl Model<'_> {
     }
 
     /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.
-    fn replacement_of_primary(self, finding: &Finding) -> Option<Command> {
+    fn replacement_of_primary(self, finding: &Finding) -> Option<Step> {
         const FAILURES: [Symptom; 5] = [
             Symptom::Down,
             Symptom::Frozen,
@@ -162,11 +173,14 @@ impl Model<'_> {
         let step = if self.patroni.is_some() {
             Step::new(PatroniCommand::SkipLease)
         } else if finding.node.has_failed() && self.rival_primaries().next().is_none() && is_safe() {
-            Step::new(HandoverCommand::Failover { allow_loss: false })
+            Step::with_warning(
+                HandoverCommand::Failover { allow_loss: false },
+                "replaces it instead, and loses any asynchronous writes that haven't reached a standby",
+            )
         } else {
             return None;
         };
-        Some(self.first_valid_step(step)?.command)
+        self.first_valid_step(step)
     }
 
     /// The fix for a finding whose cause names none.

@@ -52,11 +52,11 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
         Ok(output) => Ok(output),
         Err(error) => {
             // The explanation must not advise the command that has just failed.
-            record_attempt(model, &op, true);
+            record_attempt(model, id, &op, true);
             Err(explain_failure(model.view(), &op, error))
         }
     };
-    record_attempt(model, &op, result.is_err() || incomplete.is_some());
+    record_attempt(model, id, &op, result.is_err() || incomplete.is_some());
     let outcome = OpOutcome { result, steps };
 
     let failure = match &outcome.result {
@@ -118,9 +118,11 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
 }
 
 /// Remembers a failed command, so that it isn't advised again. Any change to the cluster may have removed the cause.
-fn record_attempt(model: &mut ModelMut, op: &Op, has_failed: bool) {
+fn record_attempt(model: &mut ModelMut, id: OpId, op: &Op, has_failed: bool) {
     let Some(command) = &op.command else { return };
-    if has_failed {
+    let mut nodes = command.facts().names.into_iter().filter_map(|name| model.node(&name));
+    let was_interrupted = nodes.any(|node| node.state_set_by > Some(id));
+    if has_failed && !was_interrupted {
         model.failed_commands.retain(|(_, failed)| failed != command);
         model.group.failed_commands.push((model.shared.now, command.clone()));
     } else if !command.facts().read_only {

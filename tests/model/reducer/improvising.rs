@@ -160,3 +160,42 @@ fn removal_says_that_the_slot_is_left() {
     assert!(lab.has(result_of("remove s2"), Tone::Warn));
     insta::assert_snapshot!(lab.last_message());
 }
+
+#[test]
+fn standby_that_holds_up_a_switchover_can_be_repointed() {
+    let mut lab = Lab::with(None);
+    lab.command("switchover s1");
+    lab.wait_ms(2_000);
+    assert!(starts_work(&lab.command("follow s2 s1")));
+}
+
+#[test]
+fn command_does_not_overtake_one_that_is_waiting() {
+    let mut lab = Lab::with(None);
+    lab.command("follow s2 p");
+    lab.command("follow all s1");
+    assert!(!starts_work(&lab.command("follow s1 p")));
+}
+
+#[test]
+fn start_that_a_kill_has_interrupted_is_offered_again() {
+    let mut lab = Lab::with(None);
+    lab.command_ok("kill s1");
+    lab.command("start s1");
+    lab.state("s1", NodeState::Running);
+    lab.command_ok("kill s1");
+    lab.done(2, Err("it exited".into()));
+    assert_eq!(advice(&lab), ["start s1"]);
+}
+
+#[test]
+fn promotion_after_a_rule_change_warns_in_its_result() {
+    let mut lab = with_guaranteed_writes(Rules::default(), "FIRST 1 (s2)");
+    lab.command_ok("kill s2");
+    lab.observe("s1", standby(50));
+    lab.observe("p", primary("FIRST 1 (s1)", &[], 0));
+    lab.command_ok("kill p");
+    let risk = lab.model.first_group().takeover_risk().unwrap();
+    taken_over(&mut lab, "s1");
+    assert!(lab.mentions_in(&result_of("promote s1"), &risk));
+}

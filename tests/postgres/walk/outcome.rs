@@ -5,6 +5,7 @@ use std::time::Duration;
 use replab_model::Model;
 use replab_model::cluster::journal::{EntryKind, JournalEntry};
 use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::durability_guarantee::RULE_CHANGED;
 use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
 use replab_model::cluster::work::verdict::Verdict;
 
@@ -68,10 +69,13 @@ impl Walk {
                 ));
             }
 
-            let synchronous = count(&ids_intersection(&lost, &self.guaranteed));
-            let mut entries = self.lab().shared.journal.entries();
-            if synchronous > 0 && !entries.any(|entry| entry.text.contains(phrases::WRITES_MAY_BE_LOST)) {
-                self.fail(&format!("silent loss of {synchronous} synchronous writes"));
+            let synchronous = ids_intersection(&lost, &self.guaranteed);
+            let silent = count(&ids_difference(
+                &synchronous,
+                &announced_losses(self.lab().group_at(number)),
+            ));
+            if silent > 0 {
+                self.fail(&format!("silent loss of {silent} synchronous writes"));
             }
         }
     }
@@ -111,4 +115,18 @@ fn has_announced_other_rule(group: Model, requested: u32) -> bool {
         kind => matches!(kind, EntryKind::SecondPrimary(_)),
     };
     rule.required_confirmations() > requested && group.shared.journal.entries().any(brings_own_rule)
+}
+
+/// The writes whose guarantee has ended for a reason that the journal gave in a warning about lost writes.
+fn announced_losses(group: Model) -> WriteIds {
+    let mut announced = WriteIds::new();
+    for (why, writes) in &group.ledger.voided {
+        // After a rule change, the warning names the standby instead.
+        let names_reason = |entry: &JournalEntry| entry.text.contains(why) || why == RULE_CHANGED;
+        let mut entries = group.shared.journal.entries();
+        if entries.any(|entry| entry.text.contains(phrases::WRITES_MAY_BE_LOST) && names_reason(entry)) {
+            announced = ids_union(&announced, writes);
+        }
+    }
+    announced
 }

@@ -26,7 +26,11 @@ impl Group {
             rule
         } else {
             let direct = others().filter(|other| other.upstream == self.primary || other.follows(next));
-            carry_over(&rule, own_name, demoted, direct.count())
+            let running: Vec<&str> = direct
+                .filter(|other| other.is_running())
+                .map(Node::application_name)
+                .collect();
+            carry_over(&rule, own_name, demoted, &running)
         };
 
         let has_rule_already = node.sync_rule_text() == Some(&carried.to_setting_value());
@@ -70,19 +74,20 @@ pub(crate) fn with_standbys<'a>(rule: &SyncRule, standbys: impl Iterator<Item = 
     Some(rule.with_list(required, names.into_iter().map(str::to_owned).collect()))
 }
 
-/// `other_standbys` is how many standbys will follow the promoted one, apart from the demoted primary.
-fn carry_over(rule: &SyncRule, promoted: &str, demoted: Option<&NodeName>, other_standbys: usize) -> SyncRule {
+/// `other_standbys` are the running standbys that will follow the promoted one, apart from the demoted primary.
+fn carry_over(rule: &SyncRule, promoted: &str, demoted: Option<&NodeName>, other_standbys: &[&str]) -> SyncRule {
     let required = rule.required_confirmations() as usize;
     let mut names = rule.effective_on(promoted).names().to_vec();
+    let listed = other_standbys.iter().filter(|name| rule.matches_standby(name));
     if let Some(demoted) = demoted
-        && names.len() < required
+        && listed.count() < required
         && !rule.matches_standby(demoted.as_str())
     {
         names.push(demoted.to_string());
     }
 
     let available = if rule.has_wildcard() {
-        names.len().max(other_standbys + usize::from(demoted.is_some()))
+        names.len().max(other_standbys.len() + usize::from(demoted.is_some()))
     } else {
         names.len()
     };
@@ -100,6 +105,7 @@ mod tests {
             ("off", 1, "off", "off"),
             ("first 1 (s1)", 1, "first 1 (p)", "off"),
             ("first 1 (s1, s2)", 1, "first 1 (s2)", "first 1 (s2)"),
+            ("first 1 (s1, s2)", 0, "first 1 (s2, p)", "first 1 (s2)"),
             ("first 2 (S1, s2)", 1, "first 2 (s2, p)", "first 1 (s2)"),
             ("any 2 (s1, s2, s3)", 2, "any 2 (s2, s3)", "any 2 (s2, s3)"),
             ("any 2 (p, s1, s2)", 1, "any 2 (p, s2)", "any 2 (p, s2)"),
@@ -107,6 +113,7 @@ mod tests {
             ("any 2 (*)", 2, "any 2 (*)", "any 2 (*)"),
             ("any 1 (*)", 0, "any 1 (*)", "any 1 (*)"),
         ] {
+            let other_standbys = &["s2", "s3"][..other_standbys];
             let carried = |demoted| carry_over(&rule.parse().unwrap(), "s1", demoted, other_standbys).to_string();
             assert_eq!(carried(Some(&old_primary)), after_switchover, "{rule}");
             assert_eq!(carried(None), after_failover, "{rule}");

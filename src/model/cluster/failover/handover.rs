@@ -92,6 +92,9 @@ pub struct Handover {
     /// Why it may lack writes that an earlier rule guaranteed, if so. That doesn't make the election unsafe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_rule_risk: Option<String>,
+    /// The old primary's `synchronous_standby_names`, once the new one has been promoted.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub old_rule: String,
     /// The unlogged tables, which are empty on the new primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlogged_tables: Vec<String>,

@@ -8,11 +8,9 @@ use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::patroni::handovers::take_was_forced;
+use crate::cluster::work::durability_guarantee::RULE_CHANGED;
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
-
-/// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_guarantee`).
-const RULE_CHANGED: &str = "the rule had just changed";
 
 impl Group {
     /// The handover that this operation does.
@@ -38,6 +36,7 @@ pub(crate) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
 
 /// Records how far a handover has come, and starts what follows.
 pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
+    let rule = model.rule_coverage.last_rule().to_owned();
     let Some(h) = model.group.handover_mut(id) else {
         return Vec::new();
     };
@@ -56,6 +55,7 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
         Milestone::Open(node) => {
             h.promoted = Some(model.shared.now);
             h.new = Some(node.clone());
+            h.old_rule = rule;
             let loss_risk = h.loss_risk.clone();
             return become_primary(model, &node, loss_risk);
         }
@@ -139,11 +139,21 @@ impl Model<'_> {
         if !is_rival || !self.shared.rules.split_brain_is_unsafe() {
             return None;
         }
-        Some(format!(
-            "{promoted} was promoted while {} was still a primary (split brain)",
-            old.name
-        ))
+
+        let is_stopping = self
+            .active_commands()
+            .any(|command| command.facts().node_taken_down() == Some(&old.name));
+        Some(if is_stopping {
+            format!("{promoted} was promoted before {} had stopped", old.name)
+        } else {
+            describe_split_brain(&old.name, promoted)
+        })
     }
+}
+
+/// The reason that the ledger gives for the old primary's lost writes.
+pub(crate) fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
+    format!("{old} and {new} were both primaries (split brain)")
 }
 
 /// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,

@@ -346,8 +346,10 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
     } else {
         loss_risk
     };
+    let earlier_rule_risk = model.view().earlier_rule_risk(name, seen.standby_position.wal);
     let risk = loss_risk
         .as_ref()
+        .or(earlier_rule_risk.as_ref())
         .map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
     model.log(EntryKind::PrimaryChanged, tone, text + &risk);
     promotion::become_primary(model, name, loss_risk)

@@ -28,8 +28,19 @@ impl Model<'_> {
     /// Why promoting `node`, which has the WAL up to `position`, could lose synchronously acknowledged writes even with
     /// a quorum. None if it has all that earlier rules guaranteed.
     pub(crate) fn earlier_rule_risk(self, node: &NodeName, position: Lsn) -> Option<String> {
-        let is_at_risk = self.patroni.is_none() && self.rule_coverage.may_miss_earlier_writes(position);
-        is_at_risk.then(|| format!("{node} is missing WAL that was written under an earlier synchronous rule"))
+        if self.patroni.is_some() || !self.rule_coverage.may_miss_earlier_writes(position) {
+            return None;
+        }
+        Some(match self.rule_coverage.removed_standby() {
+            Some(removed) => format!("{node} may be missing writes that only {removed} confirmed before its removal"),
+            None => format!("{node} is missing WAL that was written under an earlier synchronous rule"),
+        })
+    }
+
+    /// Like [`Self::earlier_rule_risk`], for a standby's position in its last sample.
+    pub(crate) fn sampled_earlier_rule_risk(self, name: &NodeName) -> Option<String> {
+        let standby = self.node(name).filter(|node| node.is_standby())?;
+        self.earlier_rule_risk(name, standby.sample.as_ref()?.wal)
     }
 
     /// Why a failover that began now could lose synchronously acknowledged writes, although it would have a quorum.
@@ -38,10 +49,14 @@ impl Model<'_> {
         if !self.rule_coverage.may_miss_earlier_writes(Lsn(0)) {
             return None;
         }
-        let Takeover::By { node, .. } = self.takeover()? else {
-            return None;
-        };
-        self.earlier_rule_risk(&node, self.node(&node)?.sample.as_ref()?.wal)
+        match self.takeover()? {
+            Takeover::By { node, .. } => self.sampled_earlier_rule_risk(&node),
+            // An automatic election goes ahead as soon as such a standby answers, so the warning can't wait for that.
+            Takeover::WaitsFor(names) if self.waiting_election().is_some() => names
+                .iter()
+                .find_map(|name| self.sampled_earlier_rule_risk(&name.parse().ok()?)),
+            Takeover::WaitsFor(_) => None,
+        }
     }
 
     /// What a failover would do now; None without a primary or a standby.

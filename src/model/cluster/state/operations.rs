@@ -22,6 +22,9 @@ pub struct Op {
     pub ledger: Option<Ledger>,
     /// For a promotion: why the election wasn't safe, if it wasn't.
     pub unsafe_election: Option<String>,
+    /// Why it may lose acknowledged writes, for its result.
+    #[serde(default)]
+    pub loss_risk: Option<String>,
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
     /// Whether it is deferred: it waits for a sample newer than the last action, or for an earlier command.

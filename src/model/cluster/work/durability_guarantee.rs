@@ -6,7 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Lsn;
+use crate::{Lsn, NodeName};
+
+/// Why an election doesn't cover the durability guarantees of an earlier rule.
+pub const RULE_CHANGED: &str = "the rule had just changed";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum CoverageState {
@@ -28,6 +31,9 @@ pub struct RuleCoverage {
     /// The end of the WAL that an earlier rule may have guaranteed, until the active rule covers it.
     #[serde(default)]
     earlier_wal: Option<Lsn>,
+    /// The standby whose removal has changed what `*` stands for, if that was the latest change.
+    #[serde(default)]
+    removed_standby: Option<NodeName>,
 }
 
 impl RuleCoverage {
@@ -47,6 +53,7 @@ impl RuleCoverage {
         }
         if self.rule != rule {
             rule.clone_into(&mut self.rule);
+            self.removed_standby = None;
             self.state = CoverageState::Changed;
         }
 
@@ -61,6 +68,7 @@ impl RuleCoverage {
         };
         if self.state == CoverageState::Covered {
             self.earlier_wal = None;
+            self.removed_standby = None;
         }
     }
 
@@ -70,8 +78,13 @@ impl RuleCoverage {
     }
 
     /// Records that the rule stands for other standbys from now on, although its text is the same.
-    pub(crate) fn record_membership_change(&mut self) {
+    pub(crate) fn record_removal(&mut self, standby: &NodeName) {
         self.state = CoverageState::Changed;
+        self.removed_standby = Some(standby.clone());
+    }
+
+    pub(crate) fn removed_standby(&self) -> Option<&NodeName> {
+        self.removed_standby.as_ref()
     }
 
     /// Whether a standby with the WAL up to `position` may be missing writes that an earlier rule guaranteed.

@@ -189,9 +189,6 @@ pub struct Ledger {
     /// The writes that had been acknowledged when the primary last changed.
     #[serde(default)]
     acked_by_earlier_primaries: WriteIds,
-    /// The key of the latest split brain in `voided`.
-    #[serde(default)]
-    split_brain: Option<String>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     pub had_sync_rule: bool,
     /// Whether a write was ever acknowledged with `synchronous_commit = off`, so that a crash alone may lose it.
@@ -270,14 +267,11 @@ impl Ledger {
     pub(crate) fn record_split_brain(&mut self, why: &str) {
         let writes = ids_difference(&self.tried, &self.acked_by_earlier_primaries);
         add_all(self.voided.entry(why.to_owned()).or_default(), &writes);
-        self.split_brain = Some(why.to_owned());
     }
 
-    /// Records that a former primary has acknowledged the latest writes. The split brain explains their loss too.
-    pub(crate) fn record_acks_of_former_primary(&mut self) {
-        if let Some(why) = &self.split_brain {
-            add_all(self.voided.entry(why.clone()).or_default(), &self.fresh);
-        }
+    /// Records that a former primary has acknowledged the latest writes. A split brain (`why`) explains their loss.
+    pub(crate) fn record_acks_of_former_primary(&mut self, why: String) {
+        add_all(self.voided.entry(why).or_default(), &self.fresh);
     }
 
     /// Acknowledged writes of which it isn't known whether they were guaranteed.

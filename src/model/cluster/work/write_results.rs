@@ -1,5 +1,6 @@
 //! Records the writer's results, and which writes the synchronous rule guarantees.
 
+use crate::cluster::failover::promotion::describe_split_brain;
 use crate::cluster::messages::{Effect, WriterPulse};
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::work::history::{ChartPoint, StandbyLag};
@@ -24,13 +25,22 @@ pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> 
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
 
-    if !writes_to_primary(model.view()) && model.rival_primaries().next().is_some() {
-        model.ledger.record_acks_of_former_primary();
+    if let Some(why) = split_brain_behind_acks(model.view()) {
+        model.ledger.record_acks_of_former_primary(why);
     }
     if !commits_wait_for_sync_rule(model.view()) && !commits_are_promised_by_patroni(model.view()) {
         model.ledger.resolve_guarantee(false);
     }
     Vec::new()
+}
+
+/// Describes the split brain, if the clients are writing to a second primary.
+fn split_brain_behind_acks(model: Model) -> Option<String> {
+    let rival = model
+        .rival_primaries()
+        .find(|rival| model.writer.arrived.as_ref() == Some(&rival.name))?;
+    let why = describe_split_brain(&rival.name, model.primary.as_ref()?);
+    model.shared.rules.split_brain_is_unsafe().then_some(why)
 }
 
 /// Records the writer's metrics, and adds a point to the charts.
@@ -124,12 +134,10 @@ fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bo
 /// nothing for writes that an old primary acknowledges, right after another was promoted or because `target` keeps the
 /// writer there.
 fn commits_wait_for_sync_rule(model: Model) -> bool {
+    let writer = &model.writer;
+    let writes_to_primary = writer.arrived == model.primary && writer.plan.target == model.primary;
     let has_rule = model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty());
-    model.writer.plan.level.waits_for_standbys() && writes_to_primary(model) && has_rule
-}
-
-fn writes_to_primary(model: Model) -> bool {
-    model.writer.arrived == model.primary && model.writer.plan.target == model.primary
+    writer.plan.level.waits_for_standbys() && writes_to_primary && has_rule
 }
 
 /// Whether `synchronous_mode_strict` promises the writer's commits, whatever the rule and the server are.

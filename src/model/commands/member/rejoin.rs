@@ -55,12 +55,10 @@ pub(super) fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
     let Some((old, new)) = old_and_replacement_primary(model.view()) else {
         return Vec::new();
     };
-    model.log(
-        EntryKind::PrimaryChanged,
-        Tone::Warn,
-        format!("{old} is down: {new} becomes the lab's primary"),
-    );
-    promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
+    let why = format!("{old} was down, and {new} was kept");
+    let text = format!("{new} becomes the lab's primary. Acknowledged writes may be lost: {why}");
+    model.log(EntryKind::PrimaryChanged, Tone::Warn, text);
+    promotion::become_primary(model, &new, Some(why))
 }
 
 /// Checks that this node may rejoin. Another rejoin is no obstacle: several nodes may rejoin the same primary at once.

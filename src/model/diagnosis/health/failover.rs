@@ -36,7 +36,8 @@ impl<'a> Model<'a> {
         let cause = if let Some(why) = self.takeover_risk() {
             let text = format!(
                 "{why}. An election only considers the current rule, so a failover would go ahead, and could lose \
-                 acknowledged writes. Let that standby catch up first, or bring back one that has the WAL."
+                 acknowledged writes. To avoid that, first bring back a server that has this WAL, or let the standby \
+                 catch up."
             );
             explained("rule-changed", text).into()
         } else if may_be_forced && self.lacks_quorum() {

@@ -285,7 +285,7 @@ quantities! {
     "rows" Node Count "writer rows on @: #" "writer rows that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows that are on a node but not on the primary, or vice versa, across all nodes at the last verify" => |m| count_or_unknown(differing_row_count(m));
     "unexpected_rows" Lab Count "rows that no client tried to write: #" "writer rows on the primary that no client tried to write, at the last verify" => |m| count_or_unknown(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
-    "elections_safe" Lab Text "elections safe: #" "yes until an election goes ahead with too few responses or a lagging standby is promoted; then no" => |m| yes_no_value(m.unsafe_election.is_none());
+    "elections_safe" Lab Text "elections safe: #" "yes until an election goes ahead with too few responses, or a standby is promoted while it lags or the primary is running; then no" => |m| yes_no_value(m.unsafe_election.is_none());
     "only_here" Node Count "rows that only @ has: #" "rows that this primary had and the other primary didn't, at the last verify" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
     "log" Node Lines "@ logged: #" "the node's log lines since the lesson's last action started; compare with ~ (a line contains the text) or !~ (no line does)" => words::log_since_last_action;
     "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text_or_unknown(s.state_label());
