@@ -51,7 +51,7 @@ pub async fn apply_power_action(op: &Operation, power: PowerAction, node: &NodeN
         PowerAction::Stop => {
             stop(op, node).await?;
             if op.later_halt(node) == Some(PowerAction::Kill) {
-                return Err(Failure::Other(format!("{node} was killed during its shutdown")));
+                return Ok(OpOutput::KilledMeanwhile);
             }
         }
         PowerAction::Start => start(op, node).await?,

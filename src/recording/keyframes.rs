@@ -14,6 +14,8 @@ use crate::{ChainLink, ChunkLocation, Header, RecordingError, compress, decompre
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
+/// With a full journal and full logs, a keyframe takes hundreds of kilobytes, so their total size is limited too.
+pub(crate) const MAX_KEYFRAME_BYTES: usize = 32 * 1024 * 1024;
 /// The initial number of chunks between two keyframes.
 const INITIAL_SPACING: usize = 8;
 /// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
@@ -138,7 +140,7 @@ impl RecordingIndex {
             return;
         }
 
-        if self.keyframes.len() == MAX_KEYFRAMES {
+        if self.keyframes.len() == MAX_KEYFRAMES || self.keyframe_bytes() >= MAX_KEYFRAME_BYTES {
             self.thinned += 1;
             let spacing = INITIAL_SPACING << self.thinned;
             self.keyframes.retain(|frame| frame.chunk.is_multiple_of(spacing));

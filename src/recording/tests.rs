@@ -12,6 +12,8 @@ use replab_model::{Lab, NodeName, OpId, update};
 
 use crate::*;
 
+use crate::keyframes::MAX_KEYFRAME_BYTES;
+
 pub(super) fn lab_config(standbys: u32) -> LabConfig {
     LabConfig {
         lab: "lab".into(),
@@ -212,6 +214,28 @@ fn a_day_keeps_few_keyframes() {
 
     assert!(index.keyframe_bytes() <= 256 * one, "{} bytes", index.keyframe_bytes());
     assert!(index.keyframe_bytes() >= 128 * one, "{} bytes", index.keyframe_bytes());
+}
+
+#[test]
+fn large_keyframes_are_thinned_by_their_size() {
+    let mut model = Lab::default();
+    model.shared.phase = (0..50_000_u32).map(|n| crate::digest(&n.to_le_bytes())).collect();
+    let mut index = RecordingIndex::new(Header::default());
+    index.start_chunk(&model);
+    let one = index.keyframe_bytes();
+    assert!(50 * one > MAX_KEYFRAME_BYTES + one, "{one} bytes");
+
+    // Without the limit, these chunks would have 50 keyframes.
+    for chunk in 0..400 {
+        index.start_chunk(&model);
+        index.push_chunk(ChunkLocation {
+            from: Stamp(chunk),
+            to: Stamp(chunk),
+            offset: chunk,
+            len: 1,
+        });
+        assert!(index.keyframe_bytes() <= MAX_KEYFRAME_BYTES + one);
+    }
 }
 
 #[test]

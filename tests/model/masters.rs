@@ -15,6 +15,7 @@ use replab_model::cluster::primaries::shared_rows::{
     ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow,
 };
 use replab_model::cluster::primaries::subscriptions::SubscriptionState;
+use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
@@ -563,6 +564,20 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
         assert_eq!(lab.last_kind(), result_of("reconnect"));
     }
     assert_snapshot!(journals());
+}
+
+#[test]
+fn skip_waits_briefly_for_the_log() {
+    for (rules, waits) in [(Rules::V3, false), (Rules::default(), true)] {
+        let mut lab = masters(2, 0);
+        lab.model.shared.rules = rules;
+        sample_all(&mut lab, 50, 3);
+        lab.command("skip a b");
+        assert_eq!(lab.count(&refusal_of("skip a b")), usize::from(!waits));
+
+        lab.wait_ms(3_000);
+        assert_eq!(lab.count(&refusal_of("skip a b")), 1);
+    }
 }
 
 #[test]

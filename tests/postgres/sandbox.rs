@@ -22,6 +22,8 @@ everywhere! { WriterPlan::default();
     standby_is_removed_while_its_upstream_is_down [in_docker_18: Extended];
     restart_does_not_undo_fencing [as_processes: Short, in_docker_18: Extended];
     restart_does_not_undo_a_kill;
+    rejoin_that_loses_its_source_leaves_a_normal_standby;
+    stop_that_is_killed_is_not_called_clean;
     switchover_does_not_undo_a_new_rule;
     loss_after_a_rule_change_is_announced [as_processes: Short];
     loss_is_announced_while_an_election_waits;
@@ -31,7 +33,7 @@ everywhere! { WriterPlan::default();
 
 on_backends! { (Topology::primary_with_standbys(2).with_archive(ArchiveMode::On).unwrap(), WriterPlan::default());
     archive_is_repaired_after_a_split_brain;
-    archive_is_repaired_after_two_promotions_at_one_position;
+    archive_is_repaired_after_two_promotions_at_one_position [in_docker_18: Extended];
     broken_archive_command_is_reported_before_it_fails;
 }
 
@@ -133,6 +135,26 @@ async fn assert_restart_is_cancelled_by(harness: Harness, command: &str) {
 
     assert!(walk.harness.try_psql("p", "SELECT").await.is_err());
     assert!(walk.harness.model().node(&name("p")).unwrap().is_down());
+    walk.finish().await;
+}
+
+async fn stop_that_is_killed_is_not_called_clean(harness: Harness) {
+    let mut walk = after(harness, "freeze s2").await;
+    walk.play("stop p &").await;
+    until_finding(&mut walk, Symptom::Stopping, "shutdown-waits-for-receivers").await;
+    complete(&mut walk, "kill p").await;
+    walk.harness.assert_mentions_in(&result_of("stop p"), "killed");
+    walk.finish().await;
+}
+
+async fn rejoin_that_loses_its_source_leaves_a_normal_standby(harness: Harness) {
+    let mut walk = after(harness, "stop s1").await;
+    walk.play("rejoin s1 rebuild &").await;
+    let is_counting = |model: Model| model.node(&name("s1")).unwrap().is_running();
+    walk.harness.until_true("s1's first start", is_counting).await;
+    complete(&mut walk, "kill p; start p; start s1").await;
+
+    assert_eq!(walk.harness.psql("s1", "SHOW recovery_target_timeline").await, "latest");
     walk.finish().await;
 }
 

@@ -205,8 +205,6 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         Err(why) if method == Some(RejoinMethod::Rebuild) => Err(why.to_string()),
         // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may discard them.
         Err(why) => {
-            // If the user starts the node, it is a normal standby.
-            run.write_standby_config_files().await?;
             return Err(Failure::Other(format!(
                 "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries \
                  again, `rejoin {node} rebuild` discards its rows without counting them"
@@ -427,6 +425,9 @@ impl<'a> RejoinRun<'a> {
         if lab.runtime.stop(node, STOP_TIMEOUT).await.is_err() {
             lab.runtime.kill(node).await?;
         }
+
+        // If a later step fails and the user starts the node, it must be a normal standby.
+        self.write_standby_config_files().await?;
         found
     }
 
@@ -551,10 +552,7 @@ impl<'a> RejoinRun<'a> {
             }
         };
 
-        if let Err(why) = self.op.require_no_later_halt(self.node) {
-            self.write_standby_config_files().await?;
-            return Err(why);
-        }
+        self.op.require_no_later_halt(self.node)?;
         self.rebuild_from_base_backup(remaining_data).await?;
         Ok((RejoinedBy::Rebuilt, fallback_reason))
     }
@@ -588,8 +586,6 @@ impl<'a> RejoinRun<'a> {
                 self.write_standby_config_files().await?;
                 return Err(failure);
             }
-        } else {
-            self.write_standby_config_files().await?;
         }
 
         let started = self.start_and_wait_for_streaming().await;
@@ -643,11 +639,6 @@ impl<'a> RejoinRun<'a> {
             } else {
                 remaining_data
             };
-            if remaining_data != RemainingData::Nothing {
-                // Its files let only the lab in: if the user starts it, it must be a normal standby.
-                self.write_standby_config_files().await?;
-            }
-
             let left = remaining_data.describe(node);
             return Err(Failure::Other(format!(
                 "{why}; {left}. {node} stays down, `rejoin {node}` tries again"

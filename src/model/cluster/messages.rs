@@ -190,6 +190,8 @@ pub enum OpOutput {
     NotStreaming,
     /// A standby was removed, but its slot on this upstream could not be dropped.
     SlotLeft(NodeName),
+    /// A later command killed the node before its shutdown had finished.
+    KilledMeanwhile,
     /// The change was made, but the command fails, because it has left standbys that can't stream.
     Incomplete {
         output: Box<Self>,

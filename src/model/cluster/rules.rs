@@ -136,6 +136,11 @@ impl Rules {
         self >= Self::V4
     }
 
+    /// Whether a `skip` right after the failure waits for the subscriber's log. Before, it was refused.
+    pub(crate) fn skip_waits_for_log(self) -> bool {
+        self >= Self::V4
+    }
+
     /// Whether overlapping commands take effect in the order in which they were given. Before, the one that ended last
     /// won.
     pub(crate) fn keeps_command_order(self) -> bool {

@@ -1,7 +1,7 @@
 //! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in
 //! `validate`.
 
-use crate::cluster::command::{Command, HandoverCommand};
+use crate::cluster::command::{Command, HandoverCommand, SubscriptionCommand};
 use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::commands::checks::{is_streaming, require_stable_topology};
 use crate::commands::handler::{self, ValidationResult};
@@ -70,7 +70,20 @@ pub fn needs_fresh_sample(model: Model, command: &Command) -> bool {
     concerned.any(|node| has_stale_sample(model, node))
         || model.seen_promotion.is_some()
         || is_next_primary_connecting(model, command)
+        || is_failure_unread(model, command)
         || (facts.uses_subscriptions && has_unsampled_subscription(model))
+}
+
+/// Whether the command is a `skip`, and the log line that names the failed transaction may still be on its way.
+fn is_failure_unread(model: Model, command: &Command) -> bool {
+    let Command::Subscriptions(SubscriptionCommand::Skip { to, .. }) = command else {
+        return false;
+    };
+    let has_just_stopped = model.shared.subscription_status.iter().any(|status| {
+        let is_stopped = matches!(status.state, SubscriptionState::Failing | SubscriptionState::Disabled);
+        status.to == *to && is_stopped && model.shared.now.ms_since(status.since) < SAMPLE_TIMEOUT_MS
+    });
+    has_just_stopped && model.shared.rules.skip_waits_for_log()
 }
 
 /// Whether a subscription was just created, and no sample shows it yet.

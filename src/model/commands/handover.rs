@@ -382,7 +382,7 @@ fn describe_carried_rule(earlier: &str, names: &str) -> (Tone, String) {
 }
 
 /// The sentence that ends the result of a promotion with this risk.
-fn describe_loss_risk(risk: Option<&String>) -> String {
+pub(super) fn describe_loss_risk(risk: Option<&String>) -> String {
     risk.map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"))
 }
 

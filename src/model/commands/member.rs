@@ -97,10 +97,10 @@ impl CommandHandler for MemberCommand {
     fn on_failure(&self, model: &mut ModelMut) {
         if let Self::Add { name, .. } | Self::AddFresh(name) | Self::AddEmpty(name) = self {
             // `drive` has removed the node again, but its slot may be left.
-            let always = model.shared.rules.forgets_failed_additions();
-            model
-                .nodes
-                .retain(|n| n.name != *name || (n.sample.is_some() && !always));
+            let has_responded = model.node(name).is_some_and(|node| node.sample.is_some());
+            if !has_responded || model.shared.rules.forgets_failed_additions() {
+                model.nodes.retain(|n| n.name != *name);
+            }
             model.removed_nodes.insert(name.clone());
         }
     }

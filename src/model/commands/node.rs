@@ -66,10 +66,11 @@ impl CommandHandler for NodeCommand {
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => {
-                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(137)))
+                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(137)));
             }
+            Self::PowerAction(PowerAction::Stop, _) if *ended.outcome == OpOutput::KilledMeanwhile => {}
             Self::PowerAction(PowerAction::Stop, n) => {
-                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(0)))
+                model.set_node_state_after(ended.id, n, NodeState::Exited(Some(0)));
             }
             Self::PowerAction(PowerAction::Freeze, n) => model.set_node_state_after(ended.id, n, NodeState::Frozen),
             Self::PowerAction(PowerAction::Start | PowerAction::Restart | PowerAction::Thaw, n) | Self::Raise(n) => {
@@ -94,6 +95,9 @@ impl CommandHandler for NodeCommand {
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
+            Self::PowerAction(PowerAction::Stop, n) if *ended.outcome == OpOutput::KilledMeanwhile => {
+                (Tone::Warn, format!("{n} was killed before its shutdown had finished"))
+            }
             Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
             Self::PowerAction(PowerAction::Start, n) => describe_start(model, n, "was started"),
             Self::PowerAction(PowerAction::Restart, n) if *ended.outcome == OpOutput::NotStreaming => {

@@ -7,12 +7,12 @@
 //! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If `rejoin p`
 //! then fails, the advice becomes `rejoin p rebuild`.
 
+use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::command::{
     Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RejoinMethod, RestoreCommand,
     RuleCommand, SubscriptionCommand,
 };
 use crate::cluster::failover::carried_rule;
-use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
@@ -27,9 +27,6 @@ const RETRY_AFTER_MS: u64 = 60_000;
 
 /// The SQLSTATE of a duplicate key.
 const UNIQUE_VIOLATION: &str = "23505";
-
-/// What the lab's `archive_command` prints if the archive has another file with the same name.
-const CMP_FOUND_DIFFERENCE: &str = " differ: ";
 
 /// A lab command, and what the user must know before running it.
 struct Step {
@@ -241,8 +238,7 @@ impl Model<'_> {
         if finding.symptom == Symptom::NotArchiving {
             // Two standbys that are promoted from one timeline can write different files with the same name.
             let file = primary.archiver()?.failing_file.as_ref()?;
-            let output = primary.errors.last(Activity::Archiving)?.lines();
-            let has_clash = self.timelines.len() > 2 && output.iter().any(|line| line.contains(CMP_FOUND_DIFFERENCE));
+            let has_clash = self.timelines.len() > 2 && has_found_different_file(finding);
             return if has_clash {
                 set_aside_step(primary, &shell_quote_if_needed(file))
             } else {
@@ -331,6 +327,16 @@ fn follow_step(standby: &Node, upstream: &Node) -> Step {
 
 fn rejoin_step(node: &NodeName) -> Step {
     Step::with_warning(rejoin(node), &format!("discards any rows that only {node} has"))
+}
+
+/// Whether the lab's `archive_command` has failed because the archive has another file with that name. A container's log
+/// doesn't have the output of `cmp`, but any other step that fails prints its own name.
+fn has_found_different_file(finding: &Finding) -> bool {
+    let Cause::Logged(error) = finding.cause else {
+        return false;
+    };
+    let is_other_step = |line: &String| ["mktemp:", "cp:", "mv:"].iter().any(|name| line.starts_with(name));
+    finding.node.archive_command() == Some(CommandKind::Lab) && !error.lines().iter().any(is_other_step)
 }
 
 /// Moves another primary's files out of the archive. The reload makes the archiver try again at once.

@@ -353,7 +353,9 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
     let waits = [upper.before, upper.after].iter().any(|a| !a.waits.is_empty());
     let still = !waits && upper.before.rows == upper.after.rows && pair.before.rows == pair.after.rows;
     let replayed = pair.before.replayed? >= upper.before.end;
-    let differ = still && replayed && pair.after.rows != upper.after.rows;
+    // In a cascade, a standby can have replayed more than its upstream.
+    let is_ahead = upper.before.recovery && pair.after.replayed > upper.before.replayed;
+    let differ = still && replayed && !is_ahead && pair.after.rows != upper.after.rows;
     (node.link.as_deref() == Some("streaming") && differ).then(|| {
         let here = &pair.after.rows;
         let there = &upper.after.rows;

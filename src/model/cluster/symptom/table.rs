@@ -367,7 +367,7 @@ symptoms! {
         summary: "slot {subject} was left behind on {node}",
         end: None,
         inspect: SHOW_SLOTS,
-        when: "a slot's standby has been removed or promoted, or is streaming from another server",
+        when: "a slot's standby has been removed or promoted, or its standby or subscriber uses another server",
     }
     SlotLost = "slot lost" {
         level: Warning,

@@ -13,6 +13,7 @@ use crate::commands::checks::{
     is_streaming, require_no_handover, require_no_pending_start, require_node, require_running,
 };
 use crate::commands::handler::ValidationResult;
+use crate::commands::handover::describe_loss_risk;
 use crate::commands::role_changes::require_usable_source;
 use crate::diagnosis::findings::Finding;
 use crate::vocabulary::durations::format_seconds;
@@ -56,8 +57,12 @@ pub(super) fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
         return Vec::new();
     };
     let why = format!("{old} was down, and {new} was kept");
-    let text = format!("{new} becomes the lab's primary. Acknowledged writes may be lost: {why}");
-    model.log(EntryKind::PrimaryChanged, Tone::Warn, text);
+    let text = format!("{old} is down: {new} becomes the lab's primary");
+    model.log(
+        EntryKind::PrimaryChanged,
+        Tone::Warn,
+        text + &describe_loss_risk(Some(&why)),
+    );
     promotion::become_primary(model, &new, Some(why))
 }
 

@@ -68,10 +68,10 @@ impl<'a> Model<'a> {
             .with_evidence(unconfirmed.map(|size| format!("confirmed_flush_lsn is {size} behind")))
     }
 
-    /// Explains a slot that is named after one of the lab's nodes, if that node no longer needs it.
+    /// Explains a slot that is named after one of the lab's nodes or subscriptions, if that no longer needs it.
     fn explain_abandoned_slot(self, server: &Node, row: &SlotRow) -> Option<Diagnosis> {
         // Patroni keeps a slot for each member on every node.
-        if row.active || row.logical || self.patroni.is_some() || self.standby_of_slot(server, row).is_some() {
+        if row.active || self.patroni.is_some() || self.standby_of_slot(server, row).is_some() {
             return None;
         }
         // Until there is one primary, any node may still follow any other.
@@ -81,6 +81,14 @@ impl<'a> Model<'a> {
 
         let name: NodeName = row.name.parse().ok()?;
         let why = match self.node(&name) {
+            _ if row.logical => {
+                let mut planned = self.shared.subscription_status.iter();
+                let publisher = &planned.find(|status| status.name() == row.name)?.publisher;
+                if *publisher == server.name || row.copy.is_some() {
+                    return None;
+                }
+                format!("is connected to {publisher} now")
+            }
             None if self.removed_nodes.contains(&name) => "has been removed".to_owned(),
             Some(owner) if owner.accepts_writes() && self.primary.as_ref() == Some(&name) => {
                 "is the primary now".to_owned()
