@@ -575,6 +575,7 @@ fn skip_waits_briefly_for_the_log() {
         lab.command("skip a b");
         assert_eq!(lab.count(&refusal_of("skip a b")), usize::from(!waits));
 
+        lab.settle();
         lab.wait_ms(3_000);
         assert_eq!(lab.count(&refusal_of("skip a b")), 1);
     }

@@ -106,7 +106,8 @@ impl Model<'_> {
             diagnosis.explanation.extend(step.warning);
             diagnosis.lab_alternative = Some(in_words(step.command));
         }
-        if self.is_awaited_by_election(finding.node)
+        if self.is_automatic_failover_due()
+            && finding.node.has_failed()
             && let Some(why) = self.sampled_earlier_rule_risk(&finding.node.name)
         {
             diagnosis.explanation += &format!(" Once it responds, the failover may lose acknowledged writes: {why}.");

@@ -43,6 +43,11 @@ impl Model<'_> {
         self.earlier_rule_risk(name, standby.sample.as_ref()?.wal)
     }
 
+    /// Whether the primary has failed, and will be replaced as soon as enough standbys respond.
+    pub(crate) fn is_automatic_failover_due(self) -> bool {
+        self.detector.auto.is_some() && self.primary_node().is_some_and(Node::has_failed)
+    }
+
     /// Why a failover that began now could lose synchronously acknowledged writes, although it would have a quorum.
     pub fn takeover_risk(self) -> Option<String> {
         // This runs on every tick, and usually no standby can be at risk.
@@ -52,7 +57,7 @@ impl Model<'_> {
         match self.takeover()? {
             Takeover::By { node, .. } => self.sampled_earlier_rule_risk(&node),
             // An automatic election goes ahead as soon as such a standby answers, so the warning can't wait for that.
-            Takeover::WaitsFor(names) if self.waiting_election().is_some() => names
+            Takeover::WaitsFor(names) if self.is_automatic_failover_due() => names
                 .iter()
                 .find_map(|name| self.sampled_earlier_rule_risk(&name.parse().ok()?)),
             Takeover::WaitsFor(_) => None,
