@@ -10,9 +10,8 @@ use replab_model::cluster::rules::Rules;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{Lab, NodeName, OpId, update};
 
-use crate::*;
-
 use crate::keyframes::MAX_KEYFRAME_BYTES;
+use crate::*;
 
 pub(super) fn lab_config(standbys: u32) -> LabConfig {
     LabConfig {

@@ -269,3 +269,17 @@ async fn remove_container(walk: &mut Walk, node: &str) {
         .until_true("its removal", |model| model.node(&name(node)).unwrap().is_gone)
         .await;
 }
+
+#[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
+async fn logical_slot_on_another_server_than_the_publisher_is_reported() {
+    let Some(harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
+        return;
+    };
+    let mut walk = after(
+        harness,
+        "sql b SELECT pg_create_logical_replication_slot('a_to_b', 'pgoutput')",
+    )
+    .await;
+    until_finding(&mut walk, Symptom::SlotAbandoned, "slot-inactive").await;
+    walk.finish().await;
+}

@@ -43,7 +43,10 @@ impl CommandHandler for HandoverCommand {
             }
             Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
                 Some(ahead) => format!("{} {n} can still be promoted.", ahead.text),
-                None => format!("No standby is known to be ahead of {n}."),
+                None => format!(
+                    "No standby is known to be ahead of {n}{}.",
+                    describe_loss_risk(promotion_risk(model, n).as_ref())
+                ),
             },
             Self::Fence(n) => {
                 format!(
@@ -86,12 +89,8 @@ impl CommandHandler for HandoverCommand {
                 if let Some(ahead) = model.promotion_warning(node, |bytes| format!("{bytes} bytes")) {
                     model.log(EntryKind::StandbyAhead, Tone::Warn, ahead);
                 }
-                let split_brain = model.view().split_brain_risk(node);
-                op.unsafe_election = split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared.rules));
-                op.loss_risk = op
-                    .unsafe_election
-                    .clone()
-                    .or_else(|| model.view().sampled_earlier_rule_risk(node));
+                op.unsafe_election = why_promotion_is_unsafe(model.view(), node);
+                op.loss_risk = promotion_risk(model.view(), node);
             }
             Self::Switchover(node) => {
                 role_changes::warn_before_switchover(model, node);
@@ -379,6 +378,17 @@ fn describe_carried_rule(earlier: &str, names: &str) -> (Tone, String) {
         );
     }
     (Tone::Good, format!("the rule was carried over: {names}"))
+}
+
+/// Why promoting this standby now would count as an unsafe election.
+fn why_promotion_is_unsafe(model: Model, node: &NodeName) -> Option<String> {
+    let split_brain = model.split_brain_risk(node);
+    split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared.rules))
+}
+
+/// Why promoting this standby now could lose acknowledged writes. Even a safe election only considers the current rule.
+fn promotion_risk(model: Model, node: &NodeName) -> Option<String> {
+    why_promotion_is_unsafe(model, node).or_else(|| model.sampled_earlier_rule_risk(node))
 }
 
 /// The sentence that ends the result of a promotion with this risk.

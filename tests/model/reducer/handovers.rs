@@ -13,7 +13,7 @@ use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
 use crate::support::journal::{HasJournal as _, refusal_of, result_of};
 use crate::support::simulated::{Lab, journals, name, standby};
 
-fn writes(lab: &mut Lab, first: u64, last: u64) {
+pub(super) fn writes(lab: &mut Lab, first: u64, last: u64) {
     let range = IdRange { client: 1, first, last };
     lab.msg(Msg::Tried(vec![range]));
     lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));

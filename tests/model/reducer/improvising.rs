@@ -2,11 +2,12 @@
 //! checks that an older recording keeps its outcome.
 
 use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Effect, Msg, OpOutput};
+use replab_model::cluster::messages::{Effect, OpOutput};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::rules::Rules;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::commands::admit::confirmation_warning;
 
+use super::handovers::writes;
 use super::{BOTH, primary, taken_over, verdict};
 use crate::support::journal::{HasJournal as _, result_of};
 use crate::support::simulated::{Lab, name, standby};
@@ -16,13 +17,7 @@ fn with_guaranteed_writes(rules: Rules, rule: &str) -> Lab {
     let mut lab = Lab::with(None);
     lab.model.shared.rules = rules;
     lab.observe("p", primary(rule, &BOTH, 0));
-    let range = IdRange {
-        client: 1,
-        first: 1,
-        last: 10,
-    };
-    lab.msg(Msg::Tried(vec![range]));
-    lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
+    writes(&mut lab, 1, 10);
     lab.observe("p", primary(rule, &BOTH, 0));
     lab
 }
@@ -189,13 +184,17 @@ fn start_that_a_kill_has_interrupted_is_offered_again() {
 }
 
 #[test]
-fn promotion_after_a_rule_change_warns_in_its_result() {
+fn promotion_after_a_rule_change_warns_before_and_after() {
     let mut lab = with_guaranteed_writes(Rules::default(), "FIRST 1 (s2)");
     lab.command_ok("kill s2");
     lab.observe("s1", standby(50));
     lab.observe("p", primary("FIRST 1 (s1)", &[], 0));
     lab.command_ok("kill p");
     let risk = lab.model.first_group().takeover_risk().unwrap();
+    let model = lab.model.first_group();
+    let promote = "promote s1".parse().unwrap();
+    assert!(confirmation_warning(model, &promote).contains(&risk));
+
     taken_over(&mut lab, "s1");
     assert!(lab.mentions_in(&result_of("promote s1"), &risk));
 }
