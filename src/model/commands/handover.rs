@@ -41,13 +41,13 @@ impl CommandHandler for HandoverCommand {
                     "{n} will end recovery here, and won't be able to replay later WAL. The cluster is not affected."
                 )
             }
-            Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
-                Some(ahead) => format!("{} {n} can still be promoted.", ahead.text),
-                None => format!(
-                    "No standby is known to be ahead of {n}{}.",
-                    describe_loss_risk(promotion_risk(model, n).as_ref())
-                ),
-            },
+            Self::Promote(n) => {
+                let text = match model.promotion_warning(n, format_bytes) {
+                    Some(ahead) => format!("{} {n} can still be promoted", ahead.text),
+                    None => format!("No standby is known to be ahead of {n}"),
+                };
+                format!("{text}{}.", describe_loss_risk(promotion_risk(model, n).as_ref()))
+            }
             Self::Fence(n) => {
                 format!(
                     "{n} will be killed, so that only one primary is left. Its clients will lose their connections."
