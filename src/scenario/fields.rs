@@ -325,6 +325,16 @@ static RECIPE: TableSchema = TableSchema {
             "what the reader needs to know first, in markdown",
         ),
         optional_field("needs", FieldKind::Texts, "the cheat sheet recipes to follow first"),
+        optional_field(
+            "warning",
+            FieldKind::Text,
+            "the harm that it can do, in markdown; shown first",
+        ),
+        optional_field(
+            "check",
+            FieldKind::Text,
+            "the query that shows whether the warning applies",
+        ),
         required_field("commands", FieldKind::Text, "what to type"),
         optional_field("query", FieldKind::Text, "the query that shows the effect"),
         optional_field("manual", FieldKind::Text, "the URL of a page in the manual"),
@@ -482,6 +492,27 @@ pub static GOAL_QUERY: TableSchema = TableSchema {
             "name",
             FieldKind::Text,
             "the label shown on screen; default: the text of the check",
+        ),
+    ],
+};
+
+static EXPERIMENT: TableSchema = TableSchema {
+    what: "an experiment",
+    fields: &[
+        required_field("claim", FieldKind::Text, "what it shows if it passes, in a few words"),
+        required_field("fault", FieldKind::Texts, "the commands that cause the fault"),
+        required_field("expect", FieldKind::Goals, "conditions and queries that must then hold"),
+        optional_field("within", FieldKind::Time, "how soon they must hold; 15s by default"),
+        optional_field("during", FieldKind::Time, "for how long they must hold"),
+        required_field(
+            "undo",
+            FieldKind::Texts,
+            "the commands that undo the fault, whatever the result",
+        ),
+        required_field(
+            "failure",
+            FieldKind::Text,
+            "what happened if it fails; this follows \"In the lab's test,\"",
         ),
     ],
 };
@@ -682,6 +713,12 @@ pub static STEP: TableSchema = TableSchema {
             "test",
             FieldKind::Texts,
             "experiments that must pass once the goal holds",
+        ),
+        action_specific_field(
+            &["task"],
+            "experiment",
+            FieldKind::Tables(&EXPERIMENT),
+            "your own experiments, which cause a fault, check conditions and undo the fault",
         ),
         action_specific_field(
             &["task"],

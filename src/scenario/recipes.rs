@@ -25,6 +25,10 @@ pub struct Recipe {
     pub text: String,
     /// The names of the shipped recipes that must be followed before it.
     pub needs: Vec<String>,
+    /// The harm that it can do on a cluster in use (markdown); may be empty.
+    pub warning: String,
+    /// The query that shows whether the warning applies; may be empty.
+    pub check: String,
     /// What to type.
     pub commands: String,
     /// The query that shows the effect; may be empty.
@@ -33,7 +37,7 @@ pub struct Recipe {
     pub manual: String,
 }
 
-/// The recipes that ship with the program, in the order of the cheat sheet.
+/// The recipes that ship with the program.
 pub static SHIPPED_RECIPES: LazyLock<Vec<Recipe>> = LazyLock::new(|| {
     let source = include_str!("assets/recipes.toml");
     let mut reader = FileReader::new("assets/recipes.toml", source);
@@ -61,6 +65,8 @@ impl Recipe {
                 title: text_of("title"),
                 text: text_of("text"),
                 needs: table.texts("needs").into_iter().map(|name| name.text).collect(),
+                warning: text_of("warning"),
+                check: text_of("check"),
                 commands: text_of("commands"),
                 query: text_of("query"),
                 manual: text_of("manual"),
@@ -79,7 +85,7 @@ impl Recipe {
         format!("**{}.** {}", self.title, self.markdown())
     }
 
-    /// Its text, its code and its link, in markdown.
+    /// Its warning, its text, its code and its link, in markdown.
     pub fn markdown(&self) -> String {
         let needed = self
             .needs
@@ -93,9 +99,14 @@ impl Recipe {
             format!("Do {} first. ", joined(needed, " and "))
         };
 
-        let code = format!("{}\n{}", self.commands, self.query);
-        let longest_run = code.split(|c| c != '`').map(str::len).max().unwrap_or(0);
-        let fence = "`".repeat(longest_run.max(2) + 1);
+        let mut warning = String::new();
+        if !self.warning.is_empty() {
+            warning += &format!("**Warning:** {}\n\n", self.warning);
+        }
+        if !self.check.is_empty() {
+            warning = format!("{}\n\n{}\n\n", warning.trim_end(), code_block(&self.check));
+        }
+        let code = code_block(&format!("{}\n{}", self.commands, self.query));
 
         let is_address = self.manual.starts_with("http") && !self.manual.contains([' ', '<', '>']);
         let manual = if is_address {
@@ -104,14 +115,17 @@ impl Recipe {
             self.manual.clone()
         };
 
-        format!(
-            "{prerequisites}{}\n\n{fence}\n{}\n{fence}\n\n{manual}",
-            self.text,
-            code.trim()
-        )
-        .trim_end()
-        .to_owned()
+        format!("{prerequisites}{warning}{}\n\n{code}\n\n{manual}", self.text)
+            .trim_end()
+            .to_owned()
     }
+}
+
+/// Fences code with more backticks than it has in a row.
+fn code_block(code: &str) -> String {
+    let longest_run = code.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest_run.max(2) + 1);
+    format!("{fence}\n{}\n{fence}", code.trim())
 }
 
 /// The recipes that the text on the screen only names.
@@ -128,7 +142,7 @@ pub fn related_recipes(script: &Script) -> impl Iterator<Item = &'static Recipe>
 pub(super) struct ClosingRecipes {
     /// A text for each shipped recipe in `own_server`, and then for each of its own.
     steps: Vec<Step>,
-    /// The names in `see_also`, and those that any of its recipes needs, in the order of the cheat sheet.
+    /// The names in `see_also`, and those that any of its recipes needs, in the order of `recipes.toml`.
     related: Vec<String>,
 }
 

@@ -162,6 +162,9 @@ fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
     }
 }
 
+/// The height of a terminal that shows as much text as two pages at 80x24.
+const TWO_SCREENS: u16 = 42;
+
 #[test]
 fn recipes_and_the_key_for_the_others_are_seen_whole() {
     let mut wrong = Vec::new();
@@ -171,7 +174,7 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             let StepKind::Say(text) = &step.kind else { continue };
             let mut wanted = Vec::new();
             if step.is_recipe() {
-                wanted.extend(text.split("```").nth(1).unwrap().lines());
+                wanted.extend(text.split("```").skip(1).step_by(2).flat_map(str::lines));
                 wanted.extend(text.lines().last().map(|link| link.trim_matches(['<', '>'])));
             }
 
@@ -187,7 +190,8 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
                 script.at += 1;
             }
 
-            for size in [(80, 24), (120, 35)] {
+            let height = if step.is_recipe() { TWO_SCREENS } else { 24 };
+            for size in [(80, height), (120, height.max(35))] {
                 let drawn = picture(&lab, &view(), size);
                 wrong.extend(
                     wanted
@@ -215,7 +219,7 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
         press(&mut view, &lab, Key::Char('M'));
         let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
         let is_whole = (0..pages).any(|_| {
-            let drawn = picture(&lab, &view, (80, 24));
+            let drawn = picture(&lab, &view, (80, TWO_SCREENS));
             press(&mut view, &lab, Key::Right);
             recipe
                 .commands

@@ -49,13 +49,18 @@ fn every_choice_of_every_lesson_is_drawn_whole() {
     }
 }
 
-/// On a terminal of the usual size one sees a text whole, without turning a page.
+/// On a terminal of the usual size one sees a text whole, without turning a page. A recipe may take two pages.
 #[test]
 fn every_text_of_every_lesson_fits_the_usual_screen() {
     let mut long = Vec::new();
     for (name, text) in SHIPPED {
         let script = replab_scenario::parse(name, text).unwrap().script;
-        for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
+        for (at, step) in script
+            .steps
+            .iter()
+            .enumerate()
+            .filter(|(_, step)| step.is_text() && !step.is_recipe())
+        {
             let drawn = picture(&reads(&script, at), &view(), (80, 24));
             if let Some(more) = drawn
                 .lines()

@@ -114,7 +114,7 @@ fn page_of_a_shell_lesson_has_a_transcript_and_links() {
         "{after_command:.200}"
     );
     assert!(page.contains("href=\"https://www.postgresql.org/docs/current/app-pgbasebackup.html\""));
-    assert!(page.contains("<summary>Make a standby synchronous</summary>"));
+    assert!(page.contains("<summary>Set up synchronous replication</summary>"));
 }
 
 /// A shipped recording in which the user chose other names.

@@ -10,11 +10,18 @@ use std::time::{Duration, Instant};
 
 use crate::support::harness::{DEADLINE, Harness};
 
+/// How long a healthy cluster may take to pass. Patroni advances its slots only once in each cycle.
+pub const AFTER_CHECK_TIMEOUT: Duration = Duration::from_secs(40);
+
 const ROLE: &str = "SELECT system_identifier, current_setting('transaction_read_only') FROM pg_control_system()";
 
-/// How many standbys the rule asks for, and how many are connected that can confirm a commit.
+/// How many standbys a commit waits for, and how many are connected that can confirm it. The level comes from the
+/// files, because the check's own session overrides it.
 const SYNC_STANDBYS: &str = r"
-SELECT CASE WHEN rule = '' THEN '0' ELSE coalesce(substring(rule FROM '(\d+)\s*\('), '1') END,
+SELECT CASE WHEN rule = '' THEN '0'
+            WHEN EXISTS (SELECT FROM pg_file_settings
+                         WHERE applied AND name = 'synchronous_commit' AND setting IN ('off', 'local')) THEN '0'
+            ELSE coalesce(substring(rule FROM '(\d+)\s*\('), '1') END,
        (SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum'))
 FROM current_setting('synchronous_standby_names') rule";
 
@@ -62,6 +69,8 @@ impl Difference {
 pub struct Expected {
     /// Each server, and how many standbys its commits wait for if it is a primary.
     pub servers: BTreeMap<String, u32>,
+    /// Servers that get the rows, but send none back.
+    pub subscribers: Vec<String>,
     /// The directory of the WAL archive, as the primaries see it.
     pub archive: Option<String>,
 }
@@ -99,7 +108,7 @@ impl Baseline {
         let fingerprint = servers.query(primary, &query).await.unwrap();
 
         let end = Instant::now() + DEADLINE;
-        for server in expected.servers.keys() {
+        for server in expected.servers.keys().chain(&expected.subscribers) {
             while servers.query(server, &query).await.as_ref() != Ok(&fingerprint) {
                 assert!(Instant::now() < end, "the first rows didn't reach {server}");
             }
@@ -193,7 +202,7 @@ impl Baseline {
     /// The rules that one query decides, each with its server, its query and the right answer.
     fn queries<'a>(&'a self, probe: &'a Probe, expected: &'a Expected) -> Vec<(Rule, &'a str, String, &'a str)> {
         let mut queries = Vec::new();
-        for server in expected.servers.keys() {
+        for server in expected.servers.keys().chain(&expected.subscribers) {
             let count = format!("SELECT count(*) FROM {} WHERE id = {}", self.table, probe.id);
             queries.push((Rule::NewRowArrives, server.as_str(), count, "1"));
         }
@@ -206,6 +215,8 @@ impl Baseline {
         );
         for server in &probe.members {
             queries.push((Rule::NoSlotIsLeft, server, stuck_slots.clone(), ""));
+        }
+        for server in probe.members.iter().chain(&expected.subscribers) {
             queries.push((
                 Rule::OldRowsAreUnchanged,
                 server,

@@ -26,6 +26,7 @@ pub fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
     let mut tests = matrix_tests();
     tests.extend(seeded_tests());
     tests.extend(crate::walk::generate());
+    tests.extend(crate::recipes::in_use::generate());
     tests.extend(crate::causes::course::generate());
     tests.extend(cases::generate(&is_wanted));
     tests.extend(lessons::generate(&is_wanted));

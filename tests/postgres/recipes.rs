@@ -1,9 +1,14 @@
-//! The recipes of "On your own server", read from a screen of 80x24 and typed into plain servers that replab didn't
+//! The recipes of "On your own server", read from a screen of 80 columns and typed into plain servers that replab didn't
 //! make. `tests/recipes` has the stories.
 
+pub mod in_use;
+mod site;
+
 use std::fmt::Write as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
+use replab_model::vocabulary::text::joined;
 use replab_runtime::process::libraries_of_unpacked;
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
@@ -23,6 +28,7 @@ const MISSING_WAL: &str = include_str!("../recipes/missing_wal.sh");
 const RESTORE: &str = include_str!("../recipes/restore.sh");
 /// Not among the [`STORIES`] for containers, which have no Patroni.
 const PATRONI: &str = include_str!("../recipes/patroni.sh");
+const PATRONI_SITE: &str = include_str!("../recipes/patroni_site.sh");
 const STORIES: &[&str] = &[
     FAILOVER,
     SUBSCRIPTION,
@@ -34,15 +40,8 @@ const STORIES: &[&str] = &[
     RESTORE,
 ];
 
-/// The only recipe that is longer than a screen, because it has a whole `patroni.yml`.
-const LONG_RECIPE: &str = "patroni-config";
-
-/// The commands and the query of a recipe, as a lesson shows them.
-fn read_from_screen(recipe: &Recipe) -> [String; 2] {
-    if recipe.name == LONG_RECIPE {
-        return [recipe.commands.clone(), recipe.query.clone()];
-    }
-
+/// The check, the commands and the query of a recipe, as a lesson shows them.
+fn read_from_screen(recipe: &Recipe) -> [String; 3] {
     let lesson = format!(
         "title = 'T'\nsummary = 'S'\nown_server = '{}'\n[[step]]\nsay = 'Hello'",
         recipe.name
@@ -50,7 +49,7 @@ fn read_from_screen(recipe: &Recipe) -> [String; 2] {
     let screen = picture(
         &reads(&replab_scenario::parse("recipe", &lesson).unwrap().script, 1),
         &view(),
-        (80, 24),
+        (80, 90),
     );
     let lines = lesson_lines(&screen);
 
@@ -60,53 +59,70 @@ fn read_from_screen(recipe: &Recipe) -> [String; 2] {
             .is_some_and(|word| word.ends_with(['$', '#']))
     };
 
-    let code: Vec<&str> = lines
-        .into_iter()
-        .skip_while(|line| !has_prompt(line))
-        .take_while(|line| !line.contains("https:"))
-        .collect();
-    let margin = code[0].len() - code[0].trim_start().len();
-    let code: Vec<&str> = code
-        .iter()
-        .filter(|line| !line.is_empty())
-        .map(|line| &line[margin..])
-        .collect();
-    let (commands, query) = code.split_at(code.len() - recipe.query.lines().count());
-    [commands.join("\n"), query.join("\n")]
+    let mut rest = &lines[..];
+    [&recipe.check, &recipe.commands, &recipe.query].map(|written| {
+        let start = rest.iter().position(|line| has_prompt(line)).unwrap();
+        let margin = rest[start].len() - rest[start].trim_start().len();
+        let (code, after) = rest[start..].split_at(written.lines().count());
+        rest = after;
+        joined(code.iter().map(|line| &line[margin..]), "\n")
+    })
+}
+
+/// A story, preceded by the recipes and by the functions that type them.
+fn script_with_recipes(story: &str) -> String {
+    let mut functions = ["check_of", "commands_of", "query_of"].map(|name| format!("{name}() {{ case $1 in\n"));
+    for recipe in SHIPPED_RECIPES.iter() {
+        for (function, code) in functions.iter_mut().zip(read_from_screen(recipe)) {
+            let _ = writeln!(function, "{}) cat <<'END'\n{code}\nEND\n;;", recipe.name);
+        }
+    }
+
+    let functions = functions.map(|function| function + "esac; }\n").concat();
+
+    format!("{functions}{SITE}{story}")
 }
 
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
-    let mut commands = String::new();
-    let mut queries = String::new();
-    for recipe in SHIPPED_RECIPES.iter() {
-        for (arms, code) in [&mut commands, &mut queries].into_iter().zip(read_from_screen(recipe)) {
-            let _ = writeln!(arms, "{}) cat <<'END'\n{code}\nEND\n;;", recipe.name);
-        }
-    }
-
-    let script = format!(
-        "commands_of() {{ case $1 in\n{commands}esac; }}\nquery_of() {{ case $1 in\n{queries}esac; }}\n{SITE}{story}"
-    );
+    let script = script_with_recipes(story);
     let output = shell.args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// With the PostgreSQL that is installed.
 fn tell_here(story: &str) {
-    let Some(bin) = pgserver::programs_or_skip() else {
-        return;
-    };
-
-    let mut shell = shell_with_ports();
-    shell.env("PATH", format!("{}:/usr/bin:/bin", bin.display()));
-    tell(shell, story);
+    if let Some(programs) = pgserver::programs_or_skip() {
+        tell(shell_with_programs(&programs), story);
+    }
 }
 
-/// An unprivileged `sh` whose `PORTS` has four free ports.
+fn shell_with_programs(programs: &Path) -> Command {
+    let mut shell = shell_with_ports();
+    shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
+    shell
+}
+
+/// None if the test is skipped.
+fn shell_under_patroni() -> Option<Command> {
+    let setup = PatroniSetup {
+        major: None,
+        haproxy: true,
+    };
+    let (_, tools) = setup.programs_or_skip()?;
+
+    // An unpacked HAProxy has libraries of its own.
+    let libraries = tools.haproxy.and_then(|tool| libraries_of_unpacked(&tool.program));
+    let mut shell = shell_with_ports();
+    shell.env("PATH", setup.path());
+    shell.env("HAPROXY_LIBRARIES", libraries.unwrap_or_default());
+    Some(shell)
+}
+
+/// An unprivileged `sh` whose `PORTS` has five free ports.
 fn shell_with_ports() -> Command {
     let mut ports = std::collections::BTreeSet::new();
-    while ports.len() < 4 {
+    while ports.len() < 5 {
         ports.insert(free_port().to_string());
     }
 
@@ -148,20 +164,9 @@ fn backups_are_restored_to_a_point_in_time() {
 
 #[lab_test(extended)]
 fn patroni_is_set_up_and_operated() {
-    let setup = PatroniSetup {
-        major: None,
-        haproxy: true,
-    };
-    let Some((_, tools)) = setup.programs_or_skip() else {
-        return;
-    };
-
-    // An unpacked HAProxy has libraries of its own.
-    let libraries = tools.haproxy.and_then(|tool| libraries_of_unpacked(&tool.program));
-    let mut shell = shell_with_ports();
-    shell.env("PATH", setup.path());
-    shell.env("HAPROXY_LIBRARIES", libraries.unwrap_or_default());
-    tell(shell, PATRONI);
+    if let Some(shell) = shell_under_patroni() {
+        tell(shell, &format!("{PATRONI_SITE}{PATRONI}"));
+    }
 }
 
 /// The container only supplies the programs, and has no network.
@@ -178,7 +183,7 @@ fn all_recipes_work_in_docker_18() {
             "--init",
             "--network=none",
             "--user=postgres",
-            "--env=PORTS=6001 6002 6003 6004",
+            "--env=PORTS=6001 6002 6003 6004 6005",
         ]);
         shell.args(["--entrypoint=sh", "replab/postgres:18"]);
         tell(shell, story);
@@ -189,7 +194,7 @@ fn all_recipes_work_in_docker_18() {
 fn each_recipe_is_followed_and_its_query_is_checked() {
     let lines: Vec<&str> = STORIES
         .iter()
-        .chain([&SITE, &PATRONI])
+        .chain([&SITE, &PATRONI_SITE, &PATRONI])
         .flat_map(|story| story.lines())
         .map(str::trim)
         .collect();
@@ -198,7 +203,11 @@ fn each_recipe_is_followed_and_its_query_is_checked() {
             lines.iter().any(|line| line.split(' ').take(2).eq(["follow", name])),
             "no story follows {name}"
         );
-        let asks = |line: &&str| line.starts_with(&format!("shows {name} ")) || line.contains(&format!("ask {name}"));
+        let asks = |line: &&str| {
+            ["shows", "ask", "query_of"]
+                .iter()
+                .any(|verb| line.contains(&format!("{verb} {name}")))
+        };
         assert!(lines.iter().any(asks), "no story checks the query of {name}");
     }
 }

@@ -170,7 +170,7 @@ impl Walk {
         let primary = topology.primary().unwrap().to_string();
         let expected = Expected {
             servers: topology.nodes.iter().map(|node| (node.name.to_string(), 0)).collect(),
-            archive: None,
+            ..Expected::default()
         };
         Self {
             baseline: Baseline::record(&mut harness, TABLE, &primary, &expected).await,

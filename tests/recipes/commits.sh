@@ -1,8 +1,9 @@
 # Commits that wait, and what clients can do about them.
 busy_server p
 two_standbys
-follow safe-retry
-shows safe-retry 'order-17|1'
+# Its temporary table ends with the session.
+follow safe-retry "\$a $(query_of safe-retry)"
+grep -qx 'order-17|1' said || fail 'the retry has paid twice'
 follow quorum
 shows quorum 's?|quorum|* s?|quorum|*'
 follow timeouts
@@ -34,7 +35,7 @@ has_orders p 'tea sample cancelled freed'
 follow batches
 shows batches 107
 
+warned slots '*s2|f|reserved|*'
 follow slots
-grep -q '^s2|f|reserved|' said || fail 'the slot was not listed before it was dropped'
 shows slots s1
 gives p 'SHOW max_slot_wal_keep_size' 10GB

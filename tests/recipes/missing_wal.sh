@@ -32,11 +32,17 @@ grep -q 'could not' said || fail 'the log has no error'
 shows fetch-from-archive 'streaming|*'
 has_orders s1 'tea jam milk rice salt'
 
+gives p 'SELECT active FROM pg_replication_slots' t
+sql s1 'ALTER SYSTEM RESET primary_slot_name'
+ctl s1 reload
+gives p "SELECT pg_drop_replication_slot('s1')" ''
 follow keep-wal
 shows keep-wal 's1|t|reserved'
 gives p 'SHOW wal_keep_size' 2GB
 
 follow receive-wal
+shows receive-wal '*pg_receivewal|async*'
+follow synchronous 's/s1, s2/pg_receivewal/'
 shows receive-wal '*pg_receivewal|sync*'
 order p streamed-at-once
 grep -rq streamed-at-once s2/wal || fail 'a commit has returned before it was in the files'

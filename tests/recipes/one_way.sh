@@ -1,7 +1,7 @@
 # One-way logical replication: replica identity, a row filter, a change stream, and moving the clients to the subscriber.
 two_primaries
 follow subscription
-has_orders b 'green tea'
+has_orders b tea
 
 for host in a b; do sql $host 'CREATE TABLE stock (item text, amount int); CREATE TABLE visits (page text)'; done
 sql a 'CREATE PUBLICATION everything FOR ALL TABLES'
@@ -19,15 +19,18 @@ sql a 'DELETE FROM orders WHERE id = 5000'
 
 follow change-stream
 grep -q "INSERT: id\[integer\]:[0-9]* item\[text\]:'jam'" said || fail 'the stream lacks the order'
-shows change-stream '*mailer|*/*'
-gives a "SELECT active FROM pg_replication_slots WHERE slot_name = 'mailer'" f
+shows change-stream a_to_b
+sql a "SELECT pg_create_logical_replication_slot('mailer', 'test_decoding')" >said
+warned idle-slot '*mailer|test_decoding|f|*'
 follow idle-slot
-grep -q '^mailer|test_decoding|' said || fail 'the slot was not listed before it was dropped'
 shows idle-slot 0
 gives a 'SHOW max_slot_wal_keep_size' 10GB
 
 stop_writer
+order a cancelled
+sql a "DELETE FROM orders WHERE item = 'cancelled'"
 follow cut-over
 has_same_orders a b
-shows cut-over "$(sql a 'SELECT max(id) + 1 FROM orders') *"
+shows cut-over ''
+[ "$(sql b "SELECT nextval('orders_id_seq')")" = "$(sql a 'SELECT last_value + 1 FROM orders_id_seq')" ] || fail 'the sequence is behind'
 gives a 'SELECT count(*) FROM pg_replication_slots' 0

@@ -1,13 +1,16 @@
 # Plain PostgreSQL servers, made by initdb and pg_ctl in a temporary directory, and a reader who types recipes into them.
-# tests/postgres/recipes.rs runs this with a story. It defines `commands_of NAME` and `query_of NAME`, which print a recipe as it is shown.
-# PORTS has four free ports. All hosts are on 127.0.0.1, so host names become ports. /archive and /backups move into the temporary directory.
+# tests/postgres/recipes.rs runs this with a story. It defines `check_of NAME`, `commands_of NAME` and `query_of NAME`, which print a recipe as it is shown.
+# PORTS has five free ports. All hosts are on 127.0.0.1, so host names become ports. /archive and /backups move into the temporary directory.
 # pg_receivewal gets --no-loop, so that it ends with its server. The example of a recovery target becomes TARGET_TIME.
 # initdb gets the settings of a small test server, and no `host` lines. Nothing else in a recipe is changed.
 set -eu
 SITE=$(mktemp -d)
 cd "$SITE"
 set -- $PORTS
-PORT_p=$1 PORT_s1=$2 PORT_s2=$3 PORT_app=$4 PORT_r=$4 PORT_a=$1 PORT_b=$2 PORT_a1=$3
+PORT_p=$1 PORT_s1=$2 PORT_s2=$3 PORT_app=$4 PORT_r=$4 PORT_a=$1 PORT_b=$5 PORT_a1=$4
+DATABASE=postgres
+# How the reader's shell and psql treat an error.
+SHELL_OF_READER='sh -e' ON_ERROR_STOP=1
 
 clean_up() {
     status=$?
@@ -27,7 +30,7 @@ fail() { echo "FAILED: $*" >&2; exit 1; }
 on() (
     eval "PGPORT=\$PORT_$1"
     mkdir -p "$SITE/$1"
-    export PGPORT HOME="$SITE/$1" PGPASSFILE="$SITE/$1/.pgpass" PGHOST="$SITE" PGUSER=postgres PGDATABASE=postgres
+    export PGPORT HOME="$SITE/$1" PGPASSFILE="$SITE/$1/.pgpass" PGHOST="$SITE" PGUSER=postgres PGDATABASE=$DATABASE
     shift
     "$@"
 )
@@ -47,7 +50,8 @@ with_local_addresses() {
         -e "s/host=p,s1,s2/host=127.0.0.1,127.0.0.1,127.0.0.1 port=$PORT_p,$PORT_s1,$PORT_s2/" \
         -e "s/ --synchronous/& --no-loop/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
         -e "s/2026-01-02 03:04:05.678+00/${TARGET_TIME:-&}/" \
-        -e "s/-h p /-h 127.0.0.1 -p $PORT_p /" -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
+        -e "s/-h p\b/-h 127.0.0.1 -p $PORT_p/" -e 's/pg_isready [^;]*; \[ $? = 2 ]/(set +e; &)/' \
+        -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
         -e "s/host=[pa] /host=127.0.0.1 port=$PORT_p /" \
         -e "s/host=s1 /host=127.0.0.1 port=$PORT_s1 /" -e "s/host=b /host=127.0.0.1 port=$PORT_b /"
 }
@@ -55,8 +59,8 @@ with_local_addresses() {
 # Runs what was typed at one prompt. A host's shell keeps its variables.
 run_typed() {
     case $prompt in
-        *=\#) printf '%s\n' "$typed" | on "${prompt%=#}" psql -XAt -v ON_ERROR_STOP=1 ;;
-        *\$) on "${prompt%?}" sh -eac "[ ! -f ~/variables ] || . ~/variables
+        *=\#) printf '%s\n' "$typed" | on "${prompt%=#}" psql -XAt -v ON_ERROR_STOP=$ON_ERROR_STOP ;;
+        *\$) on "${prompt%?}" $SHELL_OF_READER -ac "[ ! -f ~/variables ] || . ~/variables
 $typed
 export -p >~/variables" </dev/null ;;
         *) [ -z "$prompt" ] || fail "$prompt is no prompt" ;;
@@ -71,7 +75,7 @@ type_in() {
             case $line in
                 ' '*) ;;
                 "$prompt "*) line=${line#* } ;;
-                *) run_typed || exit; prompt=${line%% *} line=${line#* } typed='' ;;
+                *) run_typed || [ $ON_ERROR_STOP = 0 ] || exit; prompt=${line%% *} line=${line#* } typed='' ;;
             esac
             typed="$typed
 $line"
@@ -83,6 +87,16 @@ $line"
 # follow RECIPE [SED]: types its commands, perhaps for other hosts or with a mistake. Their output is in the file `said`.
 follow() { commands_of "$1" | sed "${2:-}" | type_in >said 2>&1 || fail "a command of $1"; }
 ask() { query_of "$1" | type_in; }
+check() { check_of "$1" | type_in; }
+
+# paste RECIPE [SED]: like `follow`, but it carries on after an error, as a terminal does. The reader presses Ctrl-C after PATIENCE seconds.
+paste() (
+    SHELL_OF_READER="timeout ${PATIENCE:-90} sh" ON_ERROR_STOP=0
+    commands_of "$1" | sed -E "${2:-}" | type_in >said 2>&1 || :
+    cat said
+)
+# warned RECIPE PATTERN: whether the recipe has a warning, and its query shows that it applies.
+warned() { [ -n "$(check_of "$1")" ] && eventually "$2" check "$1"; }
 
 # eventually PATTERN COMMAND...: repeats the command until its output, with blanks for line ends, matches the shell pattern.
 eventually() {

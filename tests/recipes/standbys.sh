@@ -5,8 +5,10 @@ start_writer p
 follow remote-access
 shows remote-access '* postgres *'
 two_standbys
+stop_writer
 follow heartbeat
-gives s1 "SELECT at > '$(sql p 'SELECT now()')' FROM heartbeat" t
+gives s1 "SELECT pg_last_xact_replay_timestamp() > '$(sql p 'SELECT now()')'" t
+start_writer p
 shows heartbeat '00:00:*'
 
 sql s1 'SELECT pg_wal_replay_pause()'
@@ -29,8 +31,6 @@ shows cascade 's2|streaming'
 gives p 'SELECT application_name FROM pg_stat_replication' s1
 gives p 'SELECT slot_name FROM pg_replication_slots' s1
 
-sql s2 'ALTER SYSTEM SET max_connections = 200'
-ctl s2 restart
 follow raise-limit
 shows raise-limit '200|not paused'
 shows standby 's1|streaming|*'
@@ -39,7 +39,7 @@ follow connection-string
 shows connection-string '* f *'
 order p 'last on p'
 follow switchover
-shows switchover '*p|streaming*'
+shows switchover '*p|quorum*'
 stop_writer
 # p is the first host of the list, and now a standby.
 shows connection-string '* f *'

@@ -3,6 +3,7 @@ two_primaries
 # The key of the conflict stays free.
 sql a "SELECT setval('orders_id_seq', nextval('orders_id_seq') + 100); DELETE FROM orders WHERE id = 7" >/dev/null
 follow subscription
+sql a "UPDATE orders SET item = 'green tea' WHERE id = 1"
 shows subscription '1|green tea *'
 order a milk
 has_orders b 'green tea milk'

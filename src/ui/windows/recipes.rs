@@ -11,8 +11,8 @@ use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{scroll_from_top, wrapped_index};
 
-/// Columns and lines of the window: every shipped recipe but `patroni-config` fits.
-const SIZE: (u16, u16) = (80, 21);
+/// Columns and lines of the window: every shipped recipe but `patroni-config` fits, if the screen has room.
+const SIZE: (u16, u16) = (80, 35);
 
 #[derive(Debug)]
 pub struct RecipesWindow {
@@ -49,7 +49,7 @@ impl Window for RecipesWindow {
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
-        let foot = "←→ other recipes   Esc closes   HOST$ is a shell, HOST=# is psql";
+        let foot = "←→ recipes   ↑↓ scroll   Esc closes   HOST$ is a shell, HOST=# is psql";
         let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
         let lines = markdown::render(
             &self.recipes[self.shown].markdown_with_title(),

@@ -30,21 +30,47 @@ These recipes show how to do what [the course](course/README.md) teaches on your
 They are tested on plain servers, although the test skips installing packages and uses a stand-in for systemd.
 
 In the examples, p is the primary, and s1 and s2 are its standbys. For logical replication, a is the publisher and b is
-the subscriber. Replace the passwords `secret`, `admin` and `api` with your own. The prompt tells you where to type each
+the subscriber. *The rule* is short for `synchronous_standby_names`.
+Replace the passwords `secret`, `admin` and `api` with your own. The prompt tells you where to type each
 command, and an indented line continues the command above it:
 
 - `p$` is the `postgres` user's shell on p, with PostgreSQL's programs on the `PATH`.
 - `root@p$` is a root shell on p.
 - `p=#` is `psql` on p, connected as a superuser.
 
-If a service manager runs PostgreSQL, use it instead of `pg_ctl` to start and stop the server. Debian and Ubuntu keep
-`pg_hba.conf` outside `PGDATA`, and `SHOW hba_file` tells you where.
+If a recipe has a warning, run the query below it first, and continue only once you have dealt with the result. Commands
+that are joined by `&&` belong together, because each one runs only if the previous one has succeeded. After any error,
+stop and read it.
+
+If a service manager runs PostgreSQL, use it instead of `pg_ctl` to start and stop the server. On Debian and Ubuntu, that
+is `pg_ctlcluster`. They keep `postgresql.conf` and `pg_hba.conf` in `/etc/postgresql`, so a base backup doesn't include
+them. Create a standby or a restored copy with `pg_createcluster`, and copy p's settings and `pg_hba.conf` lines, but not
+its paths. Then set `PGDATA` to the new cluster's data directory, and remove that directory before you follow the recipe.
+`SHOW hba_file` gives you the path to use instead of `$PGDATA/pg_hba.conf`.
 
 In a Patroni cluster, only Patroni may start and stop PostgreSQL, so don't use `pg_ctl` or your distribution's
 `postgresql` service. To build such a cluster, follow the recipes in order from
 [Install Patroni and etcd](#install-patroni-and-etcd) to [Start Patroni](#start-patroni).
 
 ";
+
+/// The sections of the cheat sheet, each with the names of its recipes.
+#[rustfmt::skip]
+const CHEAT_SHEET_SECTIONS: [(&str, &str); 10] = [
+    ("Streaming replication", "new-server remote-access prepare-primary standby cascade delayed-standby raise-limit"),
+    ("Synchronous replication", "synchronous quorum commit-level waiting-commits cancel-wait"),
+    ("Monitoring and read replicas", "lag heartbeat timeouts standby-queries read-your-writes"),
+    ("Slots and WAL retention", "keep-wal slots idle-slot fetch-from-archive"),
+    ("Switchover and failover", "switchover failover repoint stranded-rows rewind"),
+    ("Applications", "connection-string safe-retry batches"),
+    ("Logical replication", "publication subscription replica-identity row-filter add-column conflict cut-over \
+        both-ways separate-keys slot-sync failover-slot change-stream"),
+    ("Backup and restore", "archiving archive-timeout archive-always receive-wal base-backup test-restore find-drop \
+        point-in-time recovery-timeline copy-table copy-rows"),
+    ("Setting up Patroni", "patroni-install etcd patroni-config patroni-service patroni-adopt patroni-start haproxy"),
+    ("Operating Patroni", "patroni-switchover patroni-restart patroni-reinit patroni-synchronous patroni-slots \
+        patroni-failsafe patroni-watchdog patroni-no-failover"),
+];
 
 /// Replaces the entries that are nested under the course in the book's table of contents.
 pub fn summary_with_lessons(summary: &str, lessons: &[Scenario]) -> String {
@@ -97,30 +123,38 @@ fn position(lesson: &Scenario) -> &'static CourseLesson {
 /// All recipes, each with the lessons that show or name it.
 pub fn cheat_sheet(lessons: &[Scenario]) -> String {
     let mut text = CHEAT_SHEET_INTRO.to_owned();
-    for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
-        let _ = writeln!(text, "- [{title}](#{})", anchor(title));
+    let mut body = String::new();
+    let mut unlisted: Vec<&Recipe> = SHIPPED_RECIPES.iter().collect();
+    for (heading, names) in CHEAT_SHEET_SECTIONS {
+        let _ = writeln!(text, "- [{heading}](#{})", anchor(heading));
+        let _ = writeln!(body, "\n## {heading}");
+        for name in names.split_whitespace() {
+            let recipe = unlisted.remove(unlisted.iter().position(|recipe| recipe.name == name).expect(name));
+            let _ = writeln!(text, "  - [{}](#{})", recipe.title, anchor(&recipe.title));
+            body += &cheat_sheet_entry(recipe, lessons);
+        }
     }
+    assert!(unlisted.is_empty(), "add {} to CHEAT_SHEET_SECTIONS", unlisted[0].name);
+    text + &body
+}
 
-    for recipe in SHIPPED_RECIPES.iter() {
-        let markdown = recipe.markdown();
-        let shows = |step: &Step| {
-            step.related_recipes.contains(&recipe.name)
-                || matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown))
-        };
-        let mut scripts = lessons.iter().map(|lesson| &lesson.script);
-        let first = scripts.find(|script| script.steps.iter().any(shows));
-        let lesson = &first
-            .unwrap_or_else(|| panic!("no lesson leads to {}", recipe.name))
-            .name;
-        let _ = writeln!(
-            text,
-            "\n## {}\n\n{markdown}\n\nRecipe `{}`, first used in [lesson {}](course/{lesson}.md).",
-            recipe.title,
-            recipe.name,
-            &lesson[..2]
-        );
-    }
-    text
+fn cheat_sheet_entry(recipe: &Recipe, lessons: &[Scenario]) -> String {
+    let markdown = recipe.markdown();
+    let shows = |step: &Step| {
+        step.related_recipes.contains(&recipe.name)
+            || matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown))
+    };
+    let mut scripts = lessons.iter().map(|lesson| &lesson.script);
+    let first = scripts.find(|script| script.steps.iter().any(shows));
+    let lesson = &first
+        .unwrap_or_else(|| panic!("no lesson leads to {}", recipe.name))
+        .name;
+    format!(
+        "\n### {}\n\n{markdown}\n\nRecipe `{}`, first used in [lesson {}](course/{lesson}.md).\n",
+        recipe.title,
+        recipe.name,
+        &lesson[..2]
+    )
 }
 
 fn anchor(title: &str) -> String {

@@ -14,7 +14,13 @@ use crate::walk::{TABLE, archive_directory};
 const LASTING: Duration = Duration::from_secs(1);
 
 /// The rule, the server where it fails, the command that breaks it, and the one that repairs it.
-const FAULTS: [(Rule, &str, &str, &str); 8] = [
+const FAULTS: [(Rule, &str, &str, &str); 9] = [
+    (
+        Rule::CommitsWait,
+        "p",
+        "set synchronous_commit local on p",
+        "set synchronous_commit on on p",
+    ),
     (Rule::NewRowArrives, "s2", "replay pause s2", "replay resume s2"),
     (Rule::CommitsWait, "p", "sync off", "sync any 1 (s1, s2)"),
     (Rule::CommitsWait, "p", "sync any 1 (s9)", "sync any 1 (s1, s2)"),
@@ -57,6 +63,7 @@ async fn each_rule_fails_when_it_is_broken() {
     let expected = Expected {
         servers: ["p", "s1", "s2"].map(|server| (server.to_owned(), 1)).into(),
         archive: archive_directory(&lab),
+        ..Expected::default()
     };
     let mut baseline = Baseline::record(&mut lab, TABLE, "p", &expected).await;
 

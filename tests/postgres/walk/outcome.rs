@@ -1,7 +1,5 @@
 //! Checks a repaired cluster. A difference or a loss passes only if the lab has announced it.
 
-use std::time::Duration;
-
 use replab_model::Model;
 use replab_model::cluster::journal::{EntryKind, JournalEntry};
 use replab_model::cluster::symptom::Symptom;
@@ -10,11 +8,8 @@ use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_i
 use replab_model::cluster::work::verdict::Verdict;
 
 use super::{Walk, archive_directory};
-use crate::after_check::{Difference, Expected, Rule};
+use crate::after_check::{AFTER_CHECK_TIMEOUT, Difference, Expected, Rule};
 use crate::support::phrases;
-
-/// Patroni advances its slots only once in each cycle.
-const AFTER_CHECK_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl Walk {
     pub(super) async fn run_after_check(&mut self) {
