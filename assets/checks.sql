@@ -14,7 +14,9 @@
 \set checks_on_error_stop :ON_ERROR_STOP
 \set checks_on_error_rollback :ON_ERROR_ROLLBACK
 \set checks_last_sqlstate :LAST_ERROR_SQLSTATE
+\set checks_fetch_count :FETCH_COUNT
 \set QUIET on
+\set FETCH_COUNT 0
 \set AUTOCOMMIT on
 \set ON_ERROR_STOP off
 \set ON_ERROR_ROLLBACK on
@@ -48,6 +50,8 @@ SELECT pg_catalog.pg_has_role('pg_monitor', 'USAGE') AS can_begin,
          pg_is_in_recovery() AS is_standby,
          has_table_privilege('pg_hba_file_rules', 'SELECT')
            AND has_function_privilege('pg_hba_file_rules()', 'EXECUTE') AS can_read_hba,
+         has_table_privilege('pg_file_settings', 'SELECT')
+           AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE') AS can_read_files,
          EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock') AS has_lock_waits,
          EXISTS (SELECT FROM pg_prepared_xacts) AS has_prepared,
          EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS setting
@@ -289,12 +293,14 @@ FROM pg_roles WHERE rolcanlogin AND (rolreplication OR rolsuper)
            regexp_replace(array_to_string((array_agg(name ORDER BY name COLLATE "C"))[:20], ', '), :checks_wrap) AS first_20
     FROM pg_subscription_rel r
     JOIN pg_subscription s ON s.oid = r.srsubid
+    -- From PostgreSQL 19 on, a subscription also lists its sequences.
+    JOIN pg_class c ON c.oid = r.srrelid AND c.relkind <> 'S'
     CROSS JOIN format('%s', r.srrelid::regclass) AS name
     GROUP BY 1, 2 ORDER BY 1, 2
     \g (footer=off)
 
     SELECT DISTINCT format('%s has no key here. Its UPDATEs and DELETEs can fail, or match no row.', srrelid::regclass) AS note
-    FROM pg_subscription_rel
+    FROM pg_subscription_rel JOIN pg_class c ON c.oid = srrelid AND c.relkind <> 'S'
     WHERE NOT EXISTS (SELECT FROM pg_index WHERE indrelid = srrelid AND (indisprimary OR indisreplident))
     ORDER BY 1
     \g (tuples_only=on)
@@ -316,16 +322,16 @@ FROM pg_roles WHERE rolcanlogin AND (rolreplication OR rolsuper)
   GROUP BY 1 ORDER BY 1
   \g (footer=off)
 
-  -- It is the partitions that need a replica identity, even if they are published under their parent's name.
+  -- If partitions are published under their parent's name, both they and the parent need a replica identity.
   WITH RECURSIVE published AS (
-    SELECT c.oid, c.relkind, c.relreplident
+    SELECT c.oid, c.relkind, c.relreplident, true AS needs_identity
     FROM pg_publication_tables t
     JOIN pg_publication p USING (pubname)
     JOIN pg_namespace n ON n.nspname = t.schemaname
     JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
     WHERE p.pubupdate OR p.pubdelete
     UNION
-    SELECT c.oid, c.relkind, c.relreplident
+    SELECT c.oid, c.relkind, c.relreplident, c.relkind = 'r'
     FROM published parent
     JOIN pg_inherits i ON i.inhparent = parent.oid AND parent.relkind = 'p'
     JOIN pg_class c ON c.oid = i.inhrelid
@@ -334,7 +340,7 @@ FROM pg_roles WHERE rolcanlogin AND (rolreplication OR rolsuper)
     FROM published
     LEFT JOIN pg_index ON indrelid = published.oid AND indisvalid AND indimmediate
                       AND (relreplident = 'd' AND indisprimary OR relreplident = 'i' AND indisreplident)
-    WHERE relkind = 'r' AND relreplident <> 'f'
+    WHERE needs_identity AND relreplident <> 'f'
   )
   SELECT format('%s has no replica identity, which UPDATE and DELETE need.', oid::regclass) AS note
   FROM identities WHERE indkey IS NULL
@@ -379,10 +385,13 @@ FROM pg_roles WHERE rolcanlogin AND (rolreplication OR rolsuper)
 \endif
 
 \echo '== 4. Is something piling up?'
-SELECT pg_size_pretty(sum(size)) AS pg_wal, current_setting('max_wal_size') AS max_wal_size,
+-- Some managed services refuse this function, so the limits have a query of their own.
+SELECT pg_size_pretty(sum(size)) AS pg_wal FROM pg_ls_waldir()
+\g (footer=off)
+
+SELECT current_setting('max_wal_size') AS max_wal_size,
        current_setting('wal_keep_size') AS wal_keep_size,
        current_setting('max_slot_wal_keep_size') AS max_slot_wal_keep_size
-FROM pg_ls_waldir()
 \g (footer=off)
 
 \if :checks_has_slots
@@ -530,6 +539,16 @@ ORDER BY name
   \g (footer=off)
 \endif
 
+\if :checks_can_read_files
+  -- A valid change that needs a restart is listed as an error too.
+  SELECT format('The next start may fail at line %s of %s: %s', sourceline,
+                regexp_replace(sourcefile, '.*/', ''), coalesce(name, error)) AS note
+  FROM pg_file_settings f
+  WHERE error IS NOT NULL AND sourcefile IS NOT NULL
+    AND (SELECT pending_restart FROM pg_settings s WHERE s.name = lower(f.name)) IS NOT TRUE
+  \g (tuples_only=on)
+\endif
+
 \if :checks_has_backups
   SELECT pid, phase, pg_size_pretty(backup_streamed) AS copied FROM pg_stat_progress_basebackup
   \g (footer=off)
@@ -551,6 +570,7 @@ SELECT :'LAST_ERROR_SQLSTATE' = '00000' AS succeeded FROM pg_stat_clear_snapshot
 \endif
 
 \set QUIET :checks_quiet
+\set FETCH_COUNT :checks_fetch_count
 \set AUTOCOMMIT :checks_autocommit
 \set ON_ERROR_ROLLBACK :checks_on_error_rollback
 \unset checks_can_begin \unset checks_is_nested \unset checks_is_ready \unset checks_end_of_wal
@@ -560,7 +580,7 @@ SELECT :'LAST_ERROR_SQLSTATE' = '00000' AS succeeded FROM pg_stat_clear_snapshot
 \unset checks_has_publications \unset checks_has_slots \unset checks_has_logical_slots
 \unset checks_has_old_transactions \unset checks_has_archiver \unset checks_has_pending_restart
 \unset checks_has_backups \unset checks_quiet \unset checks_autocommit \unset checks_on_error_rollback
-\unset checks_can_read_hba
+\unset checks_can_read_hba \unset checks_can_read_files \unset checks_fetch_count
 
 \if :checks_succeeded
   \set LAST_ERROR_SQLSTATE :checks_last_sqlstate

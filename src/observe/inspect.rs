@@ -42,7 +42,7 @@ pub(crate) enum Plan {
     /// The node doesn't answer.
     #[default]
     Unreachable,
-    /// It is a standby that only streams and replays, so there is nothing to find.
+    /// It is a standby that only streams and replays, so only its logins and its files are checked.
     Nothing,
     /// The server, and these subscriptions.
     Server {
@@ -116,6 +116,7 @@ impl Inspector {
                 }
             };
             inspection.login_error = answer_of(self.control.check_login()).await.err();
+            inspection.config_errors = answer_of(self.control.config_errors()).await.unwrap_or_default();
 
             let is_empty = inspection == Inspection::default();
             if !(is_empty && was_empty) {

@@ -37,6 +37,7 @@ test_session_is_left_unchanged() {
     primary p
     keeps_session "SET statement_timeout = '1h';" ''
     keeps_session '\set ON_ERROR_STOP on \set AUTOCOMMIT off \x' ''
+    keeps_session '\set ON_ERROR_STOP on \set FETCH_COUNT 100' ''
     checks p --single-transaction
 
     # The checks succeed for the first role, fail halfway for the second, and refuse the third.
@@ -244,8 +245,8 @@ test_publisher_is_shown() {
     checks p
     shows 'keyless has no replica identity' 'part has no replica identity' 'only some rows of public.notes' \
         'inserts does not publish UPDATE' 'feed postgres 0/[0-9A-F]+ [0-9]' 'import active t' \
-        'filters public.notes by body'
-    lacks '(notes|events|parent) has no replica identity|notes by id'
+        'filters public.notes by body' 'parent has no replica identity'
+    lacks '(notes|events) has no replica identity|notes by id'
     if [ "$MAJOR" -ge 17 ]; then
         shows 'feed false false false' synchronized_standby_slots
     else
@@ -258,6 +259,29 @@ test_publisher_is_shown() {
         checks_fail p
         shows 'lock timeout' '== 7' incomplete
     fi
+}
+
+test_subscribed_sequences_are_not_tables() {
+    primary p
+    primary x
+    sql p 'CREATE SEQUENCE numbers'
+    sql x 'CREATE SEQUENCE numbers' 'TRUNCATE notes'
+    if [ "$MAJOR" -ge 19 ]; then
+        sql p 'CREATE PUBLICATION pub FOR ALL TABLES, ALL SEQUENCES'
+    else
+        sql p 'CREATE PUBLICATION pub FOR ALL TABLES'
+    fi
+    subscribe x "$(sql p 'SELECT user')"
+    checks x
+    shows public.notes
+    lacks numbers
+}
+
+test_wal_limits_are_shown_if_the_directory_is_hidden() {
+    primary p
+    sql p 'ALTER FUNCTION pg_ls_waldir RENAME TO hidden'
+    checks_fail p
+    shows 'max_wal_size wal_keep_size'
 }
 
 run_cases "$@"

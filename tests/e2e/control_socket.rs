@@ -91,8 +91,8 @@ fn status_names_the_cause_and_fails_while_a_node_is_broken() {
 
     let script = problem["fix"][0]["script"].as_str().unwrap();
     let text = capture(env.replab(&["status"]).output().unwrap()).out;
-    assert!(text.contains(&format!("p$ {script}\n")), "{text}");
-    assert_eq!(run_do(&env, &[&format!("shell p {script}")]).code, 0);
+    assert!(text.contains(&format!("s1$ {script}\n")), "{text}");
+    assert_eq!(run_do(&env, &[&format!("shell s1 {script}")]).code, 0);
     status_when(&|output| output.code == 0);
 }
 

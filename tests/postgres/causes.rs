@@ -5,6 +5,8 @@ mod contents;
 pub mod course;
 mod drills;
 mod evidence;
+mod fix_check;
+mod fixes;
 mod known_errors;
 mod mistakes;
 mod monitoring;

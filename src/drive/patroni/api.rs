@@ -49,6 +49,7 @@ struct About {
 struct Tags {
     /// As the user has written it.
     nofailover: Option<Value>,
+    nosync: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -95,6 +96,7 @@ impl Api {
             state: word(&body.state),
             needs_restart: body.pending_restart,
             has_nofailover_tag: body.tags.nofailover == Some(Value::Bool(true)),
+            has_nosync_tag: body.tags.nosync == Some(Value::Bool(true)),
             has_watchdog_failed: body.watchdog_failed,
             other_scope: (body.patroni.scope != SCOPE).then(|| word(&body.patroni.scope)),
         })

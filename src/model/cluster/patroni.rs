@@ -164,6 +164,8 @@ pub struct MemberStatus {
     pub state: String,
     pub needs_restart: bool,
     pub has_nofailover_tag: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_nosync_tag: bool,
     /// Whether it requires a watchdog, and can't use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_watchdog_failed: bool,

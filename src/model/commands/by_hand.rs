@@ -6,6 +6,7 @@ use crate::cluster::command::{
     RuleCommand, ShellLine,
 };
 use crate::cluster::log::known_errors::REPLICATION_ROLE;
+use crate::cluster::log::known_errors::standby_fixes::START_AS_STANDBY;
 use crate::{Model, NodeName};
 
 const RELOAD: &str = "SELECT pg_reload_conf()";
@@ -193,7 +194,7 @@ fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
     lines.extend([
         ShellLine::new(node, format!("pg_rewind -D $PGDATA -R --source-server \"{source}\"")),
         ShellLine::new(node, "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf"),
-        ShellLine::new(node, "pg_ctl start"),
+        ShellLine::new(node, START_AS_STANDBY),
     ]);
 
     ByHand {

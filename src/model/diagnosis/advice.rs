@@ -143,6 +143,12 @@ impl Model<'_> {
         let node = self.node(facts.names.first()?)?;
         let primary = self.primary_node()?;
 
+        if *command == PowerAction::Start.command_for(primary.name.clone())
+            && let Some(rival) = self.primary_besides(primary)
+        {
+            return Some(PowerAction::Stop.command_for(rival));
+        }
+
         let is_thaw = facts.effect_on(&node.name) == Some(ProcessEffect::Thaws);
         let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
         if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {

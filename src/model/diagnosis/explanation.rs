@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, MemberCommand, PowerAction, ShellLine};
-use crate::cluster::log::known_errors::{KnownError, Remedy};
+use crate::cluster::log::known_errors::standby_fixes::{REWIND, START_AS_STANDBY};
+use crate::cluster::log::known_errors::{KnownError, Remedy, START_SERVER};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{SHOW_MEMBERS, SHOW_SUBSCRIPTIONS, Symptom};
 use crate::cluster::work::ledger;
@@ -18,8 +19,6 @@ use crate::{Model, Node, NodeName};
 pub(super) const UNKNOWN: &str = "unknown";
 /// The `cause` of a problem whose error isn't in the table.
 pub(super) const OTHER_ERROR: &str = "other-error";
-/// Saves the data of a server that doesn't run.
-pub(crate) const COPY_DATA: &str = "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX)";
 
 /// One finding in words.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +125,7 @@ impl Model<'_> {
         diagnosis.summary = finding.summary();
         self.add_subscription_evidence(finding, &mut diagnosis);
         self.adapt_to_patroni(finding, &mut diagnosis);
+        self.avoid_second_primary(finding.node, &mut diagnosis);
         if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {
             diagnosis.explanation += &self.warn_of_rebuild(finding.node);
         }
@@ -136,6 +136,32 @@ impl Model<'_> {
 
         self.choose_lab_commands(finding, &mut diagnosis);
         diagnosis
+    }
+
+    /// The running primary beside which this node would start as a second one.
+    pub(super) fn primary_besides(self, node: &Node) -> Option<NodeName> {
+        if !node.is_primary() || node.is_restored || !self.has_own_system_identifier(node) || self.patroni.is_some() {
+            return None;
+        }
+        let mut primaries = self.primary_node().into_iter().chain(self.rival_primaries());
+        let other = primaries.find(|other| other.name != node.name && other.is_primary() && other.is_running())?;
+        Some(other.name.clone())
+    }
+
+    /// Keeps a fix from starting a second primary.
+    fn avoid_second_primary(self, node: &Node, diagnosis: &mut Diagnosis) {
+        let Some(other) = self.primary_besides(node) else {
+            return;
+        };
+        match &mut diagnosis.fix[..] {
+            [only] if only.script == START_SERVER => diagnosis.fix.clear(),
+            [.., last] if last.script == START_SERVER => START_AS_STANDBY.clone_into(&mut last.script),
+            _ => return,
+        }
+        diagnosis.explanation += &format!(
+            " {other} is running as a primary, so starting this node without standby.signal would give you two \
+             primaries. Decide which one to keep, and save the rows that only the other has."
+        );
     }
 
     /// Whether the lab would accept a command now.
@@ -193,16 +219,13 @@ impl Model<'_> {
             Cause::LinkFault => explained("link-fault", format!("The link between {name} and {peer} has a fault."))
                 .quoting(connection_error)
                 .fixed_by(self, Command::HEAL),
-            Cause::PeerUnavailable => {
-                let text = format!("{peer} isn't responding. `why {peer}` says why.");
-                explained("upstream-unavailable", text).quoting(connection_error)
-            }
+            Cause::PeerUnavailable => self.explain_unavailable_peer(finding, peer).quoting(connection_error),
             Cause::ShutDown(request) => Diagnosis {
                 evidence: vec![format!("LOG: received {} shutdown request", request.mode)],
-                ..self.explain_stop(node, "shut-down", "It was asked to shut down.")
+                ..self.explain_stop(finding, "shut-down", "It was asked to shut down.")
             },
             Cause::Killed => self.explain_stop(
-                node,
+                finding,
                 "killed",
                 "It was killed with SIGKILL, so it couldn't log anything.",
             ),
@@ -243,21 +266,21 @@ impl Model<'_> {
     }
 
     /// Explains a server that ends or has ended without an error. A former primary must not simply be started.
-    fn explain_stop(self, node: &Node, cause: &str, how: &str) -> Diagnosis {
+    fn explain_stop(self, finding: &Finding, cause: &str, how: &str) -> Diagnosis {
+        let node = finding.node;
         let name = &node.name;
         match &self.primary {
             _ if node.is_running() => explained(cause, how),
             Some(primary) if primary != name && node.is_primary() && self.patroni.is_none() => {
                 let text = format!(
                     "{how} {primary} is the primary now, so simply starting this node would give you \
-                    two primaries."
+                    two primaries. Rewinding it removes its slots."
                 );
-                let mut diagnosis = explained(cause, text).fixed_by(self, rejoin(name));
-                if !diagnosis.fix.is_empty() {
-                    diagnosis.fix.insert(0, ShellLine::new(name, COPY_DATA));
-                    diagnosis.remedy = Remedy::Rebuild;
+                Diagnosis {
+                    fix: self.fill_commands(finding, REWIND, &self.values_of(finding)),
+                    remedy: Remedy::Rebuild,
+                    ..explained(cause, text).in_the_lab(Some(rejoin(name)))
                 }
-                diagnosis
             }
             _ => explained(cause, how).fixed_by(self, PowerAction::Start.command_for(name.clone())),
         }
@@ -275,7 +298,7 @@ impl Model<'_> {
                 "A shutdown waits for its last checkpoint, for each connected standby and subscriber, and for the archiver. The \
                  lab can't see which of them is slow.",
             ),
-            (_, Symptom::Down) => self.explain_stop(node, UNKNOWN, "The log of its last run doesn't say why."),
+            (_, Symptom::Down) => self.explain_stop(finding, UNKNOWN, "The log of its last run doesn't say why."),
             (_, Symptom::NotReplaying) => explained(
                 UNKNOWN,
                 "It has received WAL, but its replay position isn't advancing. Neither its log nor its startup \

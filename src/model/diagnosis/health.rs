@@ -17,6 +17,7 @@ mod safeguards;
 mod server;
 mod shutdown;
 pub(super) mod standbys;
+mod subscription_loop;
 pub(super) mod subscriptions;
 
 /// A gap of this many bytes of WAL is worth a warning. It is one segment of a default installation.
@@ -91,6 +92,7 @@ impl<'a> Model<'a> {
             self.check_commits(node, &mut found);
             self.check_archiver(node, &mut found);
             self.check_subscriptions(node, &mut found);
+            self.check_subscription_loop(node, &mut found);
             self.check_retention(node, &mut found);
             server::check_copies(node, &mut found);
             self.check_failover(node, &mut found);

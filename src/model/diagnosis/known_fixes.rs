@@ -2,18 +2,20 @@
 
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::ShellLine;
-use crate::cluster::log::known_errors::{self, KnownError, REPLICATION_ROLE, Remedy, Shell};
+use crate::cluster::log::known_errors::{self, ABANDONED_TIMELINE, KnownError, REPLICATION_ROLE, Remedy, Shell};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
+use crate::cluster::nodes::sample::SlotRow;
 use crate::diagnosis::explanation::{Diagnosis, OTHER_ERROR, explained};
-use crate::diagnosis::findings::Finding;
+use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::format_elapsed;
-use crate::{Model, NodeName};
+use crate::vocabulary::terms::WalStatus;
+use crate::{Model, Node, NodeName};
 
 /// How much a fix adds to a limit on WAL senders or workers.
 const RAISE_BY: u64 = 20;
 
-impl Model<'_> {
+impl<'a> Model<'a> {
     pub(super) fn explain_error(self, finding: &Finding, error: &LoggedError) -> Diagnosis {
         let node = finding.node;
         let is_restore = node.is_restored || node.sample.is_none() || error.is_about_a_backup();
@@ -24,12 +26,28 @@ impl Model<'_> {
             Some((known, _)) if known.name == "wal-removed" && self.archived_segment_needed_by(node).is_some() => {
                 return self.explain_wal_in_archive(node, error);
             }
+            Some((known, values))
+                if known.name == ABANDONED_TIMELINE.name && self.is_abandoned_timeline(finding, &values) =>
+            {
+                self.explain_known(finding, &ABANDONED_TIMELINE, values)
+            }
             Some((known, values)) => self.explain_known(finding, known, values),
             None => explained(OTHER_ERROR, "The lab has no explanation for this error."),
         };
         diagnosis
             .quoting(Some(error))
             .with_evidence(self.observation_about(error))
+    }
+
+    /// Whether the timeline that an error names is in the archive, although the node's source hasn't reached it.
+    fn is_abandoned_timeline(self, finding: &Finding, logged: &Values) -> bool {
+        let Some(timeline) = logged.get("timeline").and_then(|text| text.parse::<u32>().ok()) else {
+            return false;
+        };
+        let source = self
+            .source_of_changes(finding)
+            .and_then(|name| self.group.node(&name)?.sample.as_ref());
+        self.archive.store.timelines.contains_key(&timeline) && source.is_some_and(|sample| sample.timeline < timeline)
     }
 
     /// What the lab knows about an error besides its lines.
@@ -72,12 +90,16 @@ impl Model<'_> {
 
         let value_of = |name: &str| values.get(name).map(String::as_str);
         let in_words = |name: &str| value_of(name).or(Some("the other server"));
-        let commands = self.fill_commands(finding, known.commands, &values);
+        let mut commands = self.fill_commands(finding, known.commands, &values);
+        // No other standby is set to use that slot, so the lab can't tell whose connection has it.
+        if known.name == "slot-active" && values.get("slot") == values.get("own_slot") {
+            commands.clear();
+        }
         let (fix, inspect) = if known.remedy == Remedy::Inspect {
             (Vec::new(), commands)
         } else {
-            let inspect = known.inspect.map(|script| ShellLine::new(&finding.node.name, script));
-            (commands, Vec::from_iter(inspect))
+            let inspect = known.inspect.map(|script| (Shell::Own, script));
+            (commands, self.fill_commands(finding, inspect.as_slice(), &values))
         };
 
         let explanation = pattern::fill(known.explanation, in_words).unwrap_or_default();
@@ -102,7 +124,9 @@ impl Model<'_> {
             return finding.peer.cloned();
         }
 
-        let upstream = self.upstream_of(finding.node);
+        let upstream = self
+            .upstream_of(finding.node)
+            .filter(|_| finding.cause != Cause::Circle);
         let mut candidates = upstream.into_iter().chain(self.primary_node());
         let source = candidates.find(|node| node.is_running() && node.name != finding.node.name)?;
         Some(source.name.clone())
@@ -122,6 +146,7 @@ impl Model<'_> {
         let user = finding.node.source().and_then(|source| source.user.as_deref());
         let mut values = Values::from([
             ("node", finding.node.name.to_string()),
+            ("application", self.application_name_for(finding.node)),
             ("user", user.unwrap_or(REPLICATION_ROLE).to_owned()),
         ]);
         for (hole, setting) in [
@@ -141,6 +166,7 @@ impl Model<'_> {
             values.insert("upstream", upstream.to_string());
         }
         if let Some(source) = self.source_of_changes(finding) {
+            values.insert("own_slot", self.slot_for(finding.node, &source));
             values.insert("source", source.to_string());
             values.insert("SOURCE", source.as_str().to_ascii_uppercase());
         }
@@ -151,6 +177,38 @@ impl Model<'_> {
             values.insert("user", subscription.user.clone().unwrap_or_default());
         }
         values
+    }
+
+    /// A standby keeps its name, which the rule may depend on, unless it has copied another node's.
+    fn application_name_for(self, node: &Node) -> String {
+        let name = node.application_name();
+        let is_copied = self.node_names().any(|other| other.as_str() == name);
+        if is_copied {
+            node.name.to_string()
+        } else {
+            name.to_owned()
+        }
+    }
+
+    /// The slot that a node should use on its source. One that already exists there is preferred, because it would
+    /// otherwise keep WAL forever.
+    fn slot_for(self, node: &Node, source: &NodeName) -> String {
+        let configured = |standby: &Node| standby.source()?.slot.clone();
+        let belongs_to_other = |slot: &str| {
+            let mut others = self.nodes.iter().filter(|other| other.name != node.name);
+            others.any(|other| other.name.as_str() == slot || configured(other).as_deref() == Some(slot))
+        };
+        let exists = |slot: &str| self.slot_on(source, slot).is_some();
+
+        match configured(node) {
+            Some(slot) if !belongs_to_other(&slot) && (exists(&slot) || !exists(node.name.as_str())) => slot,
+            _ => node.name.to_string(),
+        }
+    }
+
+    fn slot_on(self, server: &NodeName, slot: &str) -> Option<&'a SlotRow> {
+        let sample = self.group.node(server)?.sample.as_ref()?;
+        sample.slots.iter().find(|row| row.name == slot)
     }
 
     /// Fills in commands of the table. There are none if one of them lacks a value, or would need to quote it.
@@ -187,6 +245,15 @@ impl Model<'_> {
             Shell::Own | Shell::OwnIfRunning => vec![own.clone()],
             Shell::UpstreamIfUserKnown if finding.subscription()?.user.is_none() => Vec::new(),
             Shell::Upstream | Shell::UpstreamIfUserKnown => vec![self.connected_node(finding)?],
+            Shell::Source => vec![self.source_of_changes(finding)?],
+            Shell::SourceIfSlotIsLost | Shell::SourceUnlessSlotWorks => {
+                let source = self.source_of_changes(finding)?;
+                let is_needed = match self.slot_on(&source, &self.slot_for(finding.node, &source)) {
+                    Some(slot) => slot.wal_status == Some(WalStatus::Lost),
+                    None => shell == Shell::SourceUnlessSlotWorks,
+                };
+                Vec::from_iter(is_needed.then_some(source))
+            }
             Shell::Primary => vec![self.primary.clone()?],
             Shell::OwnStandbys => self.running_standbys_below(own),
             Shell::UpstreamsStandbys => self.running_standbys_below(&self.connected_node(finding)?),
@@ -212,7 +279,7 @@ impl Model<'_> {
 
 /// Whether a value from a log or a catalog can stand in a command as it is: in `sh`, and in SQL as a name.
 fn is_plain(hole: &str, value: &str) -> bool {
-    let may_have_capitals = ["SOURCE", "file"].contains(&hole);
+    let may_have_capitals = ["SOURCE", "file", "application"].contains(&hole);
     let is_plain_char = |c: char| match c {
         'a'..='z' | '0'..='9' | '_' | '.' => true,
         'A'..='Z' | '/' | '-' => may_have_capitals,

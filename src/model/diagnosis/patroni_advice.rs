@@ -5,7 +5,7 @@ use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, START_SERVER};
 use crate::cluster::patroni::{DynamicConfig, SCOPE};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{COPY_DATA, Diagnosis};
+use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node};
 
@@ -86,7 +86,8 @@ fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diag
     let edits_base_file = diagnosis
         .fix
         .iter()
-        .any(|line| line.script.ends_with("/postgresql.base.conf"));
+        .chain(&diagnosis.inspect)
+        .any(|line| line.script.contains("/postgresql.base.conf"));
     match diagnosis.remedy {
         // Without a fix, there is no node to copy.
         Remedy::Rebuild if diagnosis.fix.is_empty() => {}
@@ -141,6 +142,6 @@ fn save_command(node: &Node) -> &'static str {
     if node.is_responding() {
         "pg_dumpall -f $(mktemp ~/old.XXXXXX)"
     } else {
-        COPY_DATA
+        "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX)"
     }
 }

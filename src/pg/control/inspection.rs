@@ -151,6 +151,7 @@ impl Control {
             received: lsn_column(&row, 4)?,
             silent_ms: column_value::<Option<i64>>(&row, 5)?.map(|ms| u64::try_from(ms).unwrap_or(0)),
             uncopied: Tables::new(sanitized(column_value(&row, 7)?)),
+            forwardable_tables: sanitized(column_value(&row, 9)?),
             copied_bytes: column_value::<i64>(&row, 8)?.cast_unsigned(),
             waits: of_workers.cloned().collect(),
             publisher: None,
@@ -163,6 +164,16 @@ impl Control {
             copy_prefix: column_value(&row, 2)?,
             tables: column_value(&row, 6)?,
         }))
+    }
+
+    /// The first few lines of the configuration files that would make the next start fail.
+    pub async fn config_errors(&self) -> Result<Vec<String>, ControlError> {
+        self.with_shared_session(async |session| {
+            let statement = session.statement(inspection::CONFIG_ERRORS).await?;
+            let row = session.client.query_one(&statement, &[]).await?;
+            Ok(sanitized(column_value(&row, 0)?))
+        })
+        .await
     }
 
     /// Asks this server about a subscription that connects to its database `database`.

@@ -50,12 +50,15 @@ SELECT ARRAY(SELECT ROW(w.pid, w.backend_type, w.application_name, w.wait_event_
 
 /// A row for the subscription `$1` of this database: its publications, its slot, the start of the names of its copies'
 /// slots, its workers, what the apply worker has received and how many milliseconds ago, its tables, those that aren't
-/// copied yet, and the bytes that the running copies have read.
+/// copied yet, the bytes that the running copies have read, and the tables whose changes it may forward.
 pub const SUBSCRIPTION: &str = "\
 SELECT s.subpublications, s.subslotname::text, format('pg_%s_sync_', s.oid), w.pids, w.received, w.silent_ms,
     ARRAY(SELECT srrelid::regclass::text FROM pg_subscription_rel WHERE srsubid = s.oid),
     ARRAY(SELECT srrelid::regclass::text FROM pg_subscription_rel WHERE srsubid = s.oid AND srsubstate IN ('i', 'd', 'f')),
-    (SELECT coalesce(sum(bytes_processed), 0)::bigint FROM pg_stat_progress_copy WHERE pid = ANY (w.pids))
+    (SELECT coalesce(sum(bytes_processed), 0)::bigint FROM pg_stat_progress_copy WHERE pid = ANY (w.pids)),
+    ARRAY(SELECT srrelid::regclass::text FROM pg_subscription_rel WHERE srsubid = s.oid
+        AND to_jsonb(s) ->> 'suborigin' IS DISTINCT FROM 'none' AND EXISTS (SELECT FROM pg_publication)
+        AND srrelid NOT IN (SELECT prrelid FROM pg_publication_rel WHERE prqual IS NOT NULL) ORDER BY 1 LIMIT 100)
 FROM pg_subscription s, LATERAL (
     SELECT coalesce(array_agg(pid), '{}') AS pids, max(received_lsn) FILTER (WHERE relid IS NULL) AS received,
         (date_part('epoch', clock_timestamp() - max(last_msg_receipt_time) FILTER (WHERE relid IS NULL)) * 1000)::bigint AS silent_ms
@@ -99,3 +102,12 @@ SELECT pid, left(query, 120), date_part('epoch', clock_timestamp() - began)::big
     UNION ALL SELECT 0, format('PREPARE TRANSACTION %L', gid), prepared, transaction FROM pg_prepared_xact()
 ) open (pid, query, began, xid)
 WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIMIT 1";
+
+/// The lines of the configuration files that are invalid. A valid change that needs a restart is listed as an error too,
+/// but reading the files marks it as pending. Values are left out, because they may contain passwords.
+pub const CONFIG_ERRORS: &str = "\
+SELECT ARRAY(SELECT concat_ws(': ', format('line %s of %s', sourceline, regexp_replace(sourcefile, '.*/', '')), name, error)
+    FROM pg_show_all_file_settings() f
+    WHERE error IS NOT NULL AND sourcefile IS NOT NULL
+        AND (SELECT pending_restart FROM pg_show_all_settings() s WHERE s.name = lower(f.name)) IS NOT TRUE
+    LIMIT 3)";

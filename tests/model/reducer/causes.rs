@@ -231,12 +231,15 @@ fn standby_that_streams_and_does_not_replay_is_not_healthy() {
 
 #[test]
 fn name_that_needs_quotes_is_never_put_into_a_command() {
-    for slot in ["x'); DROP TABLE t; --", "$(reboot)", "a b", "Mixed", "-x"] {
+    for role in ["x'); DROP TABLE t; --", "$(reboot)", "a b", "Mixed", "-x"] {
         let mut lab = healthy_lab();
-        lab.refuse_s1(&NO_SLOT.replace("one", slot), 250);
+        lab.refuse_s1(
+            &format!("could not connect to the primary server: FATAL:  role \"{role}\" is not permitted to log in"),
+            250,
+        );
         let problem = &lab.problems("s1")[0];
         assert!(
-            problem.explanation.contains(slot) && problem.fix.is_empty(),
+            problem.explanation.contains(role) && problem.fix.is_empty(),
             "{problem:?}"
         );
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::log::known_errors::{KNOWN_ERRORS, Remedy};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 
 use super::contents::CREATE_CUSTOMERS;
 use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};
-use super::steps::{self, Step, TYPED_PASSWORD, append, reload, run, steps, subscribe};
+use super::steps::{self, Step, TYPED_PASSWORD, append, reload, run, steps, subscribe, with_rule, with_safeguards};
 use super::symptoms::conflict;
 use crate::support::harness::Harness;
 
@@ -106,6 +106,19 @@ fn fail_on(node: &str, setup: &str, statement: &str) -> Vec<Step> {
     )])
 }
 
+/// Adds the safeguards that this fault allows, if it has a fix.
+fn in_a_guarded_lab(cause: &str, fault: Vec<Step>) -> Vec<Step> {
+    let row = KNOWN_ERRORS.iter().find(|row| row.name == cause).unwrap();
+    if row.remedy == Remedy::Inspect && row.in_a_restore.is_none() {
+        fault
+    } else if ["wal-removed", "timeline-ahead", "invalid-record"].contains(&cause) {
+        // An archive would still have the removed WAL, and a second primary would write to it.
+        with_rule(fault)
+    } else {
+        with_safeguards(fault)
+    }
+}
+
 async fn check(mut harness: Harness, cause: &str, node: &str, steps: Vec<Step>) {
     let diagnosis = steps::check(&mut harness, cause, node, steps).await;
     assert!(!diagnosis.evidence.is_empty());
@@ -136,7 +149,7 @@ macro_rules! cases {
     ($($name:ident $([$($tiers:tt)*])?: $cause:literal on $node:literal, $steps:expr;)*) => {
         const PROVOKED: &[&str] = &[$($cause,)*];
         $(async fn $name(harness: Harness) {
-            check(harness, $cause, $node, $steps).await;
+            check(harness, $cause, $node, in_a_guarded_lab($cause, $steps)).await;
         })*
         everywhere! { WriterPlan::default(); $($name $([$($tiers)*])?;)* }
     };
@@ -199,8 +212,9 @@ cases! {
         restore_new_backup(&[RESTORE_COMMAND]),
     ]);
     standby_ahead: "standby-ahead" on "s1", steps([
-        run(&["stop s2", WRITE_WAL, "stop p", "start s2"]),
         reload("s1", "primary_slot_name = ''"),
+        vec![Step::UntilTrue("p", "SELECT pg_drop_replication_slot('s1') IS NOT NULL")],
+        run(&["stop s2", WRITE_WAL, "stop p", "start s2"]),
         reload("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'"),
     ]);
     invalid_record: "invalid-record" on "s1", return_after_running_as_primary();

@@ -1,13 +1,12 @@
 //! Steps that break a node, and the common check of what the lab says about it and of the fix that it shows.
 
+use replab_model::Lab;
 use replab_model::cluster::command::ShellLine;
-use replab_model::cluster::log::known_errors::Remedy;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Node};
 
-use super::contents::{CREATE_CUSTOMERS, Rows, assert_identical, assert_still_has, rows_of};
 use super::drills::{MISSING_ROWS, setup_of};
-use super::{findings, screen, until_cause, until_healthy};
+use super::fix_check::{BeforeFault, check_fix};
+use super::{findings, screen, until_cause};
 use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, finding};
 
@@ -51,6 +50,23 @@ pub(super) fn subscribe(on_subscriber: &str, on_publisher: &str) -> Vec<Step> {
     steps
 }
 
+/// Gives the lab a synchronous rule and an archive before the fault, so that a fix has something to break.
+pub(super) fn with_safeguards(fault: Vec<Step>) -> Vec<Step> {
+    steps([
+        run(&["archive on", "restart s1", "restart s2", "restart p"]),
+        with_rule(fault),
+    ])
+}
+
+pub(super) fn with_rule(fault: Vec<Step>) -> Vec<Step> {
+    let are_synchronous = "SELECT count(*) = 2 FROM pg_stat_replication WHERE sync_state = 'quorum'";
+    steps([
+        run(&["sync any 1 (s1, s2)"]),
+        vec![Step::UntilTrue("p", are_synchronous)],
+        fault,
+    ])
+}
+
 pub(super) fn steps<const N: usize>(parts: [Vec<Step>; N]) -> Vec<Step> {
     parts.into_iter().flatten().collect()
 }
@@ -70,12 +86,7 @@ pub(super) async fn play(harness: &mut Harness, steps: Vec<Step>) {
 pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps: Vec<Step>) -> Diagnosis {
     // As with an open shell, the container outlives its server.
     let _hold = harness.session.context.runtime.hold(&name("s1")).await.unwrap();
-    harness.psql("p", CREATE_CUSTOMERS).await;
-    let mut older_rows = rows_of(harness, "p").await.unwrap();
-    // Some faults lose the newest of the clients' writes.
-    older_rows.retain(|row| !row.contains("replab.writes"));
-    let has_customers = "SELECT count(*) > 0 FROM public.customers";
-    harness.until_psql("s1", has_customers, "t").await;
+    let before = BeforeFault::record(harness).await;
     play(harness, steps).await;
 
     let diagnosis = until_cause(harness, node, cause).await;
@@ -113,7 +124,7 @@ pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps:
     }
 
     if !diagnosis.fix.is_empty() {
-        check_fix(harness, node, &diagnosis, &older_rows).await;
+        check_fix(harness, node, &diagnosis, before).await;
     }
     println!("{}", harness.journal());
     diagnosis
@@ -123,66 +134,6 @@ pub(super) async fn type_in(harness: &mut Harness, lines: &[ShellLine]) {
     for line in lines {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
     }
-}
-
-/// Types a fix. The node must then work, also after a restart. No other node may get worse, and no primary may lose or change a row,
-/// unless the diagnosis has announced its rebuild. Each standby and subscriber must have exactly the rows of its source.
-/// `older_rows` are from before the fault.
-async fn check_fix(harness: &mut Harness, node: &str, diagnosis: &Diagnosis, older_rows: &Rows) {
-    let nodes = harness.session.lab.status().nodes;
-    let mut rows_before = Vec::new();
-    for status in &nodes {
-        let name = status.name.as_str();
-        let is_rebuilt = name == node && diagnosis.remedy == Remedy::Rebuild;
-        let is_closed = name == node && diagnosis.state == "no login";
-        if harness.model().node(&status.name).is_some_and(Node::accepts_writes) && !is_rebuilt && !is_closed {
-            rows_before.push((name, rows_of(harness, name).await.unwrap()));
-        }
-    }
-
-    type_in(harness, &diagnosis.fix).await;
-    assert_works(harness, node, 98).await;
-    harness.command(&format!("shell {node} pg_ctl restart")).await;
-    assert_works(harness, node, 99).await;
-    until_healthy(harness, node).await;
-
-    for status in nodes.iter().filter(|status| status.healthy) {
-        if let Some(upstream) = &status.upstream {
-            assert_replays(harness, status.name.as_str(), upstream.as_str()).await;
-        }
-        until_healthy(harness, status.name.as_str()).await;
-    }
-
-    harness.quiesce_writer().await;
-    for (node, rows) in &rows_before {
-        assert_still_has(harness, node, rows).await;
-    }
-    if node == "x" {
-        assert_identical(harness, node, "p").await;
-    } else {
-        assert_still_has(harness, node, older_rows).await;
-    }
-    for status in nodes
-        .iter()
-        .filter(|status| status.healthy || status.name.as_str() == node)
-    {
-        if let Some(upstream) = harness
-            .model()
-            .node(&status.name)
-            .and_then(|node| node.upstream.clone())
-        {
-            assert_identical(harness, status.name.as_str(), upstream.as_str()).await;
-        }
-    }
-}
-
-/// Checks with plain SQL that a standby replays all that its upstream has now.
-async fn assert_replays(harness: &mut Harness, standby: &str, upstream: &str) {
-    let position =
-        "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
-    let position = harness.psql(upstream, position).await;
-    let has_replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{position}'");
-    harness.until_psql(standby, &has_replayed, "t").await;
 }
 
 /// Checks with plain SQL that a node does its job. A subscriber must get a new row with the id `marker`.

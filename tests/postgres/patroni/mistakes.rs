@@ -479,6 +479,20 @@ async fn safeguards_that_are_missing_are_warnings(lab: &mut Harness) {
     type_fix(lab, "s1", &diagnosis).await;
     until_no_findings(lab).await;
 
+    set_tag(lab, "s1", "nosync").await;
+    set_tag(lab, "s2", "nosync").await;
+    lab.command("shell p patronictl edit-config -q --force -s synchronous_mode=true")
+        .await;
+    lab.until_true("the nosync tags", |model| {
+        model.findings().iter().any(|finding| {
+            let diagnosis = model.diagnose(finding);
+            diagnosis.cause == "no-candidate" && diagnosis.explanation.contains("nosync")
+        })
+    })
+    .await;
+    lab.command("patroni set synchronous_mode off").await;
+    until_no_findings(lab).await;
+
     set_tag(lab, "s1", "nofailover").await;
     set_tag(lab, "s2", "nofailover").await;
     until_cause(lab, "p", "no-candidate").await;

@@ -4,10 +4,11 @@
 use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::log::pattern::{self, Values};
 
+pub(crate) mod standby_fixes;
 mod table;
 
 pub use table::KNOWN_ERRORS;
-pub(crate) use table::{COMMENT_OUT_TARGET, DUPLICATE_KEY_ON_SUBSCRIBER, REBUILD, RESTART_SERVER, START_SERVER};
+pub(crate) use table::{ABANDONED_TIMELINE, DUPLICATE_KEY_ON_SUBSCRIBER, RESTART_SERVER, START_SERVER};
 
 /// The role that the lab's standbys log in with.
 pub(crate) const REPLICATION_ROLE: &str = "replab_repl";
@@ -23,6 +24,12 @@ pub enum Shell {
     Upstream,
     /// The same, but the command is left out if the subscription's connection string names no user.
     UpstreamIfUserKnown,
+    /// The node that it should follow.
+    Source,
+    /// The same, but only if `{own_slot}` has been invalidated there.
+    SourceIfSlotIsLost,
+    /// The same, but only if `{own_slot}` is missing there or has been invalidated.
+    SourceUnlessSlotWorks,
     /// The primary of its cluster.
     Primary,
     /// Each standby of the node that has logged the error, the most distant first.
@@ -51,6 +58,7 @@ pub enum Remedy {
 ///
 /// - `{node}` has logged the error, and it or its subscription logs in at `{upstream}` as `{user}`.
 /// - `{source}` is the node that it should follow, and `{SOURCE}` the same as in `$P_HOST`.
+/// - `{application}` and `{own_slot}` are the `application_name` and the slot that it should use there.
 /// - `{more_senders}` and `{more_workers}` are higher than any node's `max_wal_senders` and `max_worker_processes`.
 /// - `{subscription}` is in `{database}`, and connects to `{source_database}`.
 #[derive(Debug)]

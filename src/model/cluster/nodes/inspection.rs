@@ -27,6 +27,9 @@ pub struct Inspection {
     /// Why a new connection has failed since the last reload, while the open ones still work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_error: Option<String>,
+    /// The first few lines of the configuration files that would make a start fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub config_errors: Vec<String>,
 }
 
 impl Inspection {
@@ -168,6 +171,10 @@ pub struct SubscriptionProgress {
     /// The tables whose first copy isn't complete.
     #[serde(skip_serializing_if = "Tables::is_empty")]
     pub uncopied: Tables,
+    /// The first 100 of its tables, if it takes changes of any origin, and its database has a publication too. Tables
+    /// that are published with a row filter are left out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forwardable_tables: Vec<String>,
     /// Bytes that the running copies have read.
     pub copied_bytes: u64,
     /// What its workers wait for.

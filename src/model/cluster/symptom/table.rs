@@ -534,6 +534,34 @@ symptoms! {
         inspect: SHOW_RULE,
         when: "a primary's rule needs fewer standbys than the previous primary's did",
     }
+    RuleIgnored = "rule ignored" {
+        level: Warning,
+        questions: &[Failover],
+        grace_ms: CONFIRMED_MS,
+        summary: "commits ignore the synchronous rule on {node}",
+        end: None,
+        inspect: r#"psql -c "SELECT pg_is_in_recovery()" -c "SHOW synchronous_standby_names" -c "SHOW synchronous_commit""#,
+        when: "a primary's `synchronous_commit` is `off` or `local`, or only a standby has a rule, which names its own \
+            standby",
+    }
+    ConfigError = "config error" {
+        level: Warning,
+        questions: &[Progress],
+        grace_ms: CONFIRMED_MS,
+        summary: "{node}'s configuration files have an error",
+        end: None,
+        inspect: r#"psql -c "SELECT sourcefile, sourceline, name, error FROM pg_file_settings WHERE error IS NOT NULL""#,
+        when: "`pg_file_settings` shows an invalid line, which usually makes the next start fail",
+    }
+    SubscriptionLoop = "subscription loop" {
+        level: Warning,
+        questions: &[Rows],
+        grace_ms: CONFIRMED_MS,
+        summary: "changes made on {node} come back to it",
+        end: None,
+        inspect: r#"psql -c "SELECT subname, subpublications, coalesce(to_jsonb(s) ->> 'suborigin', 'any') AS origin FROM pg_subscription s""#,
+        when: "subscriptions that you have created pass a table's changes around in a circle",
+    }
     CannotRewind = "can't rewind" {
         level: Warning,
         questions: &[Failover],

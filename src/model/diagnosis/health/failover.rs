@@ -130,7 +130,11 @@ impl<'a> Model<'a> {
         } else if status.has_watchdog_failed {
             Some("requires a watchdog that it can't use")
         } else if !self.patroni_may_elect(&standby.name, &patroni.keys.sync_standbys) {
-            Some("is not a synchronous standby")
+            Some(if status.has_nosync_tag {
+                "has the nosync tag, so it is not a synchronous standby"
+            } else {
+                "is not a synchronous standby"
+            })
         } else if lags {
             Some("is more than maximum_lag_on_failover behind")
         } else {

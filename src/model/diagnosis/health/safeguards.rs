@@ -15,6 +15,8 @@ impl<'a> Model<'a> {
             found.extend(diagnosis.map(|diagnosis| Finding::new(node, symptom, diagnosis.into()).about(subject)));
         };
         add(Symptom::PendingRestart, Subject::Node, self.pending_restart(node));
+        add(Symptom::ConfigError, Subject::Node, config_errors(node));
+        add(Symptom::RuleIgnored, Subject::Node, self.rule_on_standby(node));
 
         let is_primary = self.primary.as_ref() == Some(&node.name) && node.accepts_writes();
         if !is_primary || self.standbys_of(&node.name).next().is_none() || self.primary_may_change() {
@@ -23,6 +25,7 @@ impl<'a> Model<'a> {
 
         add(Symptom::NotSynchronous, Subject::Node, self.missing_rule(node));
         add(Symptom::RuleWeakened, Subject::Node, self.weaker_rule(node));
+        add(Symptom::RuleIgnored, Subject::Node, weak_commit_level(node));
         add(Symptom::CannotRewind, Subject::Node, missing_hint_logging(node));
         let slots = node.sample.iter().flat_map(|sample| &sample.slots);
         for slot in slots.filter(|slot| slot.failover) {
@@ -93,6 +96,25 @@ impl<'a> Model<'a> {
         Some(diagnosis.with_evidence(["synchronous_standby_names = ''"]))
     }
 
+    fn rule_on_standby(self, node: &Node) -> Option<Diagnosis> {
+        let primary = self.primary_node()?;
+        if !node.is_standby() || !primary.sync_rule_text()?.is_empty() {
+            return None;
+        }
+
+        let rule = SyncRule::from_setting(node.sync_rule_text()?)?;
+        let follower = self
+            .standbys_of(&node.name)
+            .find(|standby| rule.matches_standby(standby.application_name()))?;
+        let text = format!(
+            "synchronous_standby_names takes effect only on a primary, so {} stays asynchronous unless {} is promoted. \
+             To make it synchronous now, let it stream from {}, and set the rule there.",
+            follower.name, node.name, primary.name
+        );
+        let evidence = format!("synchronous_standby_names = '{}'", rule.to_setting_value());
+        Some(explained("rule-on-standby", text).with_evidence([evidence]))
+    }
+
     fn weaker_rule(self, primary: &Node) -> Option<Diagnosis> {
         let earlier = self.weakened_rule()?;
         let current = self.primary_sync_rule().filter(SyncRule::is_on)?;
@@ -152,6 +174,29 @@ impl<'a> Model<'a> {
                     synchronized_standby_slots, it gets a change only after those standbys have it.";
         Some(explained("subscriber-ahead", text).with_evidence(evidence))
     }
+}
+
+fn weak_commit_level(primary: &Node) -> Option<Diagnosis> {
+    let settings = &primary.sample.as_ref()?.settings;
+    let level = settings.synchronous_commit.as_str();
+    if settings.synchronous_standby_names.is_empty() || !["off", "local"].contains(&level) {
+        return None;
+    }
+
+    let text = "At this level, a commit doesn't wait for any standby, so a failover can lose it. Only sessions that \
+                choose a stronger level, as the lab's clients can, are protected. Set synchronous_commit to on.";
+    Some(explained("synchronous-commit-off", text).with_evidence([format!("synchronous_commit = {level}")]))
+}
+
+fn config_errors(node: &Node) -> Option<Diagnosis> {
+    let errors = &node.inspections()?.last.config_errors;
+    if errors.is_empty() {
+        return None;
+    }
+
+    let text = "A reload keeps the old value, and logs what is wrong, but the next start is likely to fail. Correct the line, \
+                and reload.";
+    Some(explained("config-error", text).with_evidence(errors))
 }
 
 fn missing_hint_logging(primary: &Node) -> Option<Diagnosis> {

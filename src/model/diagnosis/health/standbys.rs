@@ -2,7 +2,7 @@
 
 use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::command::{Command, MemberCommand, NodeCommand, ShellLine};
-use crate::cluster::log::known_errors::{self, RESTART_SERVER, Remedy, Shell};
+use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, Shell, standby_fixes};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::standby_settings::PauseReason;
@@ -203,7 +203,7 @@ impl<'a> Model<'a> {
     }
 
     pub(in crate::diagnosis) fn explain_missing_source(self, finding: &Finding) -> Diagnosis {
-        let standby = finding.node.name.clone();
+        let standby = &finding.node.name;
         let diagnosis = if finding.cause == Cause::Circle {
             let text = "Its primary_conninfo points to standbys that stream from each other. They all look connected, \
                         but none of them is getting anything from a primary.";
@@ -215,15 +215,44 @@ impl<'a> Model<'a> {
         } else {
             explained("no-conninfo", format!("{standby} has no primary_conninfo."))
         };
-        let diagnosis = Diagnosis {
-            remedy: Remedy::Repoint,
-            ..diagnosis
-        };
-        match self.primary.clone() {
-            Some(upstream) if upstream != standby => {
-                diagnosis.fixed_by(self, MemberCommand::Follow { standby, upstream })
+        self.with_repointing(finding, diagnosis)
+    }
+
+    /// Explains a standby or a subscriber whose upstream is down or silent.
+    pub(in crate::diagnosis) fn explain_unavailable_peer(self, finding: &Finding, peer: &str) -> Diagnosis {
+        let node = finding.node;
+        let mut diagnosis = explained(
+            "upstream-unavailable",
+            format!("{peer} isn't responding. `why {peer}` says why."),
+        );
+        let follows_stopped_primary = self
+            .upstream_of(node)
+            .is_some_and(|upstream| upstream.is_primary() && upstream.is_down());
+        if follows_stopped_primary
+            && self.patroni.is_none()
+            && let Some(primary) = self.primary_node().filter(|primary| primary.accepts_writes())
+        {
+            diagnosis.explanation += &format!(
+                " {} is the primary now, but PostgreSQL doesn't repoint a standby.",
+                primary.name
+            );
+            if self.can_follow(node, primary) {
+                return self.with_repointing(finding, diagnosis);
             }
-            _ => diagnosis,
+        }
+        diagnosis
+    }
+
+    /// Adds the fix that makes a standby stream from its source.
+    fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
+        let standby = finding.node.name.clone();
+        let follow = self
+            .source_of_changes(finding)
+            .map(|upstream| MemberCommand::Follow { standby, upstream });
+        Diagnosis {
+            fix: self.fill_commands(finding, standby_fixes::REPOINT_WITH_SLOT, &self.values_of(finding)),
+            remedy: Remedy::Repoint,
+            ..diagnosis.in_the_lab(follow)
         }
     }
 
@@ -242,11 +271,11 @@ impl<'a> Model<'a> {
         let mut text = format!("{why}. As a standby of {source}, {name} will lose the rows that only it has.");
 
         // `pg_rewind` takes two histories with one timeline number for the same.
-        let mut commands = known_errors::REBUILD.to_vec();
+        let mut commands = standby_fixes::REBUILD.to_vec();
         if let Some(target) = finding.node.setup().and_then(|setup| setup.recovery_target.as_ref()) {
             text += &format!(" It has {target}, which can end recovery. pg_basebackup copies such a setting.");
             let before_start = commands.len() - 1;
-            commands.insert(before_start, (Shell::Own, known_errors::COMMENT_OUT_TARGET));
+            commands.insert(before_start, (Shell::Own, standby_fixes::COMMENT_OUT_TARGET));
         }
 
         Diagnosis {

@@ -3,7 +3,8 @@
 //! A WAL receiver passes on its upstream's errors as text, under a SQLSTATE of its own, and most errors of a start are
 //! XX000. So most rows need a pattern. Newer versions put names of settings in quotes, which the patterns leave out.
 
-use super::Shell::{self, Own, OwnIfRunning, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
+use super::Shell::{self, Own, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
+use super::standby_fixes::{REBUILD, REPLACE_CLUSTER, REPOINT, USE_OWN_SLOT};
 use super::{KnownError, Remedy};
 use crate::cluster::log::logged_errors::Activity;
 
@@ -52,31 +53,20 @@ pub const RESTART_SERVER: &str = "pg_ctl restart";
 const START: (Shell, &str) = (Own, START_SERVER);
 const TURN_ON_HOT_STANDBY: (Shell, &str) = (Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf");
 
-/// The lab's replication role has its password in `~/.pgpass`.
-const REPOINT: &[(Shell, &str)] = &[(
-    Own,
-    r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl application_name={node}'" -c "SELECT pg_reload_conf()""#,
-)];
 const FOLLOW: Option<&str> = Some("follow {node} {source}");
 
-/// The old data directory may have the only copy of some rows, so it is kept. It is copied, because on fuse-overlayfs
-/// `mv` can bring back the files of a container's image.
-pub const REBUILD: &[(Shell, &str)] = &[
-    (OwnIfRunning, "pg_ctl stop"),
-    (Own, "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && rm -r $PGDATA/*"),
-    (
-        Own,
-        "pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d application_name={node} -D $PGDATA -R -c fast",
-    ),
-    (Own, r#"echo "primary_slot_name = ''" >> $PGDATA/postgresql.auto.conf"#),
-    START,
-];
 const REJOIN: Option<&str> = Some("rejoin {node}");
 
-pub const COMMENT_OUT_TARGET: &str =
-    "sed -E -i.bak '/^recovery_target(_time|_name|_lsn|_xid)?[ =]/s/^/#/' $PGDATA/postgresql*.conf";
 /// Removing a target is no fix: recovery would then replay whatever the target was meant to avoid.
 const SHOW_TARGETS: &[(Shell, &str)] = &[(Own, "grep -Hn ^recovery_target $PGDATA/postgresql*.conf")];
+
+const STAY_ON_TIMELINE: &[(Shell, &str)] = &[
+    (
+        Own,
+        r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#,
+    ),
+    START,
+];
 
 const COMMENT_OUT_LINE: &[(Shell, &str)] = &[(Own, "sed -i.bak '{line}s/^/#/' {file}"), START];
 
@@ -108,6 +98,17 @@ const SHOW_CONFLICTS: &[(Shell, &str)] = &[(
 
 const SHOW_RESTORE_COMMAND: (Shell, &str) = (Own, "postgres -C restore_command; ls $ARCHIVE | tail");
 
+/// Replaces the row of this name if the timeline comes from the archive, and the node's source isn't on it.
+pub const ABANDONED_TIMELINE: KnownError = KnownError {
+    name: "timeline-not-a-child",
+    explanation: "The archive has the history file of timeline {timeline}, but {source} isn't on that timeline, so a \
+        new base backup would fail in the same way. With `current`, {node} stays on its own timeline, but it won't \
+        follow the next promotion. Remove that setting once the file has left the archive and {node}'s pg_wal.",
+    remedy: Remedy::ChangeSetting,
+    commands: STAY_ON_TIMELINE,
+    ..RUNNING
+};
+
 /// All rows.
 #[rustfmt::skip]
 pub const KNOWN_ERRORS: &[KnownError] = &[
@@ -138,7 +139,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-reject",
         patterns: &["pg_hba.conf rejects replication connection"],
-        explanation: "A `reject` line in {upstream}'s pg_hba.conf matches first. Later lines are ignored.",
+        explanation: "A `reject` line in {upstream}'s pg_hba.conf matches first. Later lines are ignored. The fix \
+            disables every such line for replication, so if one is meant for other hosts, narrow it instead.",
         remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
@@ -262,7 +264,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"replication slot "{slot}" does not exist"#],
         explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
             but pg_basebackup and pg_rewind copy that setting.",
-        commands: &[(Upstream, r#"psql -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#)],
+        commands: USE_OWN_SLOT,
+        remedy: Remedy::Repoint,
         lab_command: FOLLOW,
         ..STREAMING
     },
@@ -271,9 +274,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"replication slot "{slot}" is active for PID"#],
         may_pass: true,
         explanation: "Another connection is using the slot {slot}. If that is another standby, {node} needs a slot of \
-            its own, or none. If it is an old connection from {node}, it will close after wal_sender_timeout.",
+            its own. If it is an old connection from {node}, it will close after wal_sender_timeout.",
         remedy: Remedy::Repoint,
-        commands: &[(Own, r#"psql -c "ALTER SYSTEM SET primary_slot_name = ''" -c "SELECT pg_reload_conf()""#)],
+        commands: USE_OWN_SLOT,
         ..STREAMING
     },
     KnownError {
@@ -301,9 +304,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "other-cluster",
         patterns: &["database system identifier differs between the primary and standby"],
-        explanation: "{node} and {upstream} come from different runs of initdb. A standby must begin as a base backup of its primary.",
+        explanation: "{node} and {upstream} come from different runs of initdb. A standby must begin as a base backup of its primary, \
+            which also replaces {node}'s configuration files.",
         remedy: Remedy::Rebuild,
-        commands: REBUILD,
+        commands: REPLACE_CLUSTER,
         lab_command: REJOIN,
         ..STREAMING
     },
@@ -363,7 +367,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     },
     KnownError {
         name: "timeline-not-a-child",
-        patterns: &["is not a child of this server's history", "does not contain minimum recovery point"],
+        patterns: &["requested timeline {timeline} is not a child of this server's history", "requested timeline {timeline} does not contain minimum recovery point"],
         explanation: "{node} has found the history file of a timeline that forked off before its own position. It can't follow that timeline \
             without pg_rewind or a new base backup.",
         remedy: Remedy::Rebuild,
@@ -375,7 +379,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
                 {node}'s backup was taken: an earlier restore may have archived it. With `current`, {node} stays on \
                 the backup's timeline.",
             remedy: Remedy::ChangeSetting,
-            commands: &[(Own, r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#), START],
+            commands: STAY_ON_TIMELINE,
             ..RUNNING
         }),
         ..RUNNING
@@ -444,8 +448,20 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["must specify {_}restore_command"],
         explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends in a promotion. For a standby, \
             the file is standby.signal.",
-        remedy: Remedy::ChangeSetting,
-        commands: &[(Own, r#"echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#), START],
+        remedy: Remedy::Inspect,
+        commands: &[(Own, "ls $PGDATA/*.signal")],
+        in_a_restore: Some(&KnownError {
+            name: "restore-command-missing",
+            explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends \
+                in a promotion, so {node} will accept writes. For a standby, the file is standby.signal. The fix also \
+                turns off the copy's archiving and subscriptions, which would interfere with the primary's.",
+            remedy: Remedy::ChangeSetting,
+            commands: &[
+                (Own, r#"printf '%s\n' "restore_command = 'cp $ARCHIVE/%f %p'" 'archive_mode = off' 'max_logical_replication_workers = 0' >> $PGDATA/postgresql.auto.conf"#),
+                START,
+            ],
+            ..RUNNING
+        }),
         ..RUNNING
     },
     KnownError {
@@ -461,18 +477,11 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "recovery-conf",
         patterns: &[r#"using recovery command file "recovery.conf" is not supported"#],
-        explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf, and an empty \
-            standby.signal file makes the server a standby.",
-        commands: &[(Own, "mv $PGDATA/recovery.conf $PGDATA/recovery.conf.old"), (Own, "touch $PGDATA/standby.signal"), START],
-        in_a_restore: Some(&KnownError {
-            name: "recovery-conf",
-            explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf. Move them there, \
-                especially any recovery target, and leave out standby_mode. Then create recovery.signal for a restore, \
-                or standby.signal for a standby.",
-            remedy: Remedy::Inspect,
-            commands: &[(Own, "grep -v conninfo $PGDATA/recovery.conf")],
-            ..RUNNING
-        }),
+        explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf. Move them there, \
+            especially any recovery target, and leave out standby_mode. Then create recovery.signal for a restore, \
+            or standby.signal for a standby.",
+        remedy: Remedy::Inspect,
+        commands: &[(Own, "grep -v conninfo $PGDATA/recovery.conf")],
         ..RUNNING
     },
     KnownError {
@@ -501,7 +510,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "unknown-setting",
         patterns: &[r#"unrecognized configuration parameter "{setting}" in file "{file}" line {line}"#],
         explanation: "This version of PostgreSQL has no setting called {setting}. A reload only logs the error, but \
-            the next start fails.",
+            the next start fails. The fix only disables the line, so if the name is misspelt or has been \
+            replaced, correct it instead.",
         remedy: Remedy::ChangeSetting,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
@@ -510,24 +520,27 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "settings-syntax",
         patterns: &[r#"syntax error in file "{file}" line {line},"#],
         explanation: "Line {line} of the file is not of the form name = value. A value with spaces or special \
-            characters needs single quotes.",
+            characters needs single quotes. Correct the line, because removing it would lose that setting.",
         remedy: Remedy::ChangeSetting,
-        commands: COMMENT_OUT_LINE,
+        inspect: Some("sed -n {line}p {file} | cut -d= -f1"),
         ..RUNNING
     },
     KnownError {
         name: "invalid-setting",
         patterns: &[r#"parameter "{setting}"{_}configuration file "{file}" contains errors"#],
-        explanation: "The value of {setting} is invalid. A reload only logs the error, but the next start fails.",
+        explanation: "The value of {setting} is invalid. A reload only logs the error, but the next start fails. Correct \
+            the value instead of removing it, because the default may be less safe: without a synchronous rule, for \
+            example, commits are asynchronous. In that rule, a name such as \"db-2\" needs double quotes.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, "sed -i.bak '/^{setting}[ =]/s/^/#/' {file}"), START],
+        inspect: Some("grep -Hni {setting} {file}"),
         ..RUNNING
     },
     KnownError {
         name: "hba-syntax",
         patterns: &[r#"line {line} of configuration file "{file}"{_}could not load"#],
         explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs the error and keeps the old rules, but \
-            the next start fails.",
+            the next start fails. The fix only disables the line, so correct it instead if it has to admit or \
+            reject anyone.",
         remedy: Remedy::ChangeHba,
         commands: COMMENT_OUT_LINE,
         ..RUNNING
@@ -553,9 +566,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "library-missing",
         sqlstate: Some("58P01"),
         patterns: &[r#"could not access file "{library}""#],
-        explanation: "shared_preload_libraries names {library}, which isn't installed on {node}.",
+        explanation: "shared_preload_libraries names {library}, which isn't installed on {node}. Install it, or remove \
+            only that name from the list.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, r#"echo "shared_preload_libraries = ''" >> $PGDATA/postgresql.auto.conf"#), START],
+        inspect: Some("grep -Hn ^shared_preload_libraries $PGDATA/*.conf"),
         ..RUNNING
     },
     KnownError {
@@ -623,7 +637,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "hba-no-entry-for-clients",
         patterns: &["no pg_hba.conf entry for host"],
-        explanation: "No line in {node}'s pg_hba.conf allows the lab or its clients to connect.",
+        explanation: "No line in {node}'s pg_hba.conf allows the lab or its clients to connect. The fix admits every \
+            role with a password, from any address.",
         remedy: Remedy::ChangeHba,
         commands: &[(Own, "echo 'local all all scram-sha-256' >> $PGDATA/pg_hba.conf"),
             (Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
@@ -633,7 +648,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "read-only",
         patterns: &["in a read-only transaction"],
         explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role. A \
-            session keeps the value that its database or role had when it began.",
+            session keeps the value that its database or role had when it began. If someone has set it to keep writes \
+            away from this server, leave it on.",
         remedy: Remedy::ChangeSetting,
         commands: &[
             (Own, r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#),
@@ -723,7 +739,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["FATAL: archive command "],
         explanation: "archive_command wasn't found, couldn't be run or crashed. That makes the archiver exit, and \
             pg_stat_archiver doesn't count it as a failure. {node} keeps its WAL, and starts a new archiver within \
-            about a minute.",
+            about a minute. The fix replaces the command with one that copies to $ARCHIVE. If your backups \
+            rely on another archive, repair the command instead.",
         remedy: Remedy::ChangeSetting,
         commands: SET_ARCHIVE_COMMAND,
         ..ARCHIVING
@@ -809,7 +826,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" has neither REPLICA IDENTITY index nor PRIMARY KEY"#],
         explanation: "{table} has no key on {node} to identify the row for an UPDATE or a DELETE. Give it the key that \
-            it has on {upstream}.",
+            it has on {upstream}. If the published table has no key, \
+            nothing on {node} can apply this change. Give it one on {upstream}. Then save the rows that only {node} \
+            has, empty its tables, and subscribe again for a new copy. ALTER SUBSCRIPTION … SKIP is quicker, but \
+            loses that whole transaction on {node}.",
         remedy: Remedy::Inspect,
         commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
         ..APPLY
@@ -821,7 +841,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{node} finds the rows of {table} by a column that isn't part of the replica identity on \
             {upstream}. With publish_via_partition_root, the publisher uses the partitioned table's identity, not each \
             partition's. The change is already in the WAL in that form, so give the table on {node} an identity that \
-            has only the columns that were sent.",
+            has only the columns that were sent. If the published table has no key, \
+            nothing on {node} can apply this change. Give it one on {upstream}. Then save the rows that only {node} \
+            has, empty its tables, and subscribe again for a new copy. ALTER SUBSCRIPTION … SKIP is quicker, but \
+            loses that whole transaction on {node}.",
         remedy: Remedy::Inspect,
         commands: SHOW_BOTH_TABLES,
         ..APPLY
