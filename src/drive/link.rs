@@ -142,6 +142,10 @@ pub async fn move_relays_if_firewalled(
         return Ok(false);
     };
 
+    if link.relay.stats().opened > 0 {
+        return Ok(false);
+    }
+
     let port = link.relay.port();
     let is_stuck = probe.has_row(&sql::is_stuck_connecting_to(port)).await.unwrap_or(false);
     // A connection may have come while the standby was asked.

@@ -186,6 +186,10 @@ pub(super) const SENDER_NAMES: &str =
 pub const STREAMING: &str = "\
 SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_activity(NULL) a USING (pid)
 WHERE s.state = 'streaming'";
+/// Those of them that have replayed all that they were sent.
+pub const STREAMING_AND_REPLAYED: &str = "\
+SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_activity(NULL) a USING (pid)
+WHERE s.state = 'streaming' AND s.replay_lsn >= s.sent_lsn";
 
 /// A row once changes have been sent through this logical slot. Unlike the state `streaming`, this lasts when the
 /// subscriber fails to apply them and disconnects.

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::try_join;
 use replab_model::NodeName;
 use replab_model::cluster::nodes::topology::{NodePlan, Topology, lab_identity_text};
 use replab_pg::conf::{self, Setting};
@@ -29,9 +29,12 @@ use crate::patroni::takeover;
 use crate::polling::POLL_INTERVAL;
 use crate::{Context, Failure, Result, link, node};
 
-/// A started standby normally streams long before this. If it doesn't, the lab checks whether it runs, and then, at
-/// this interval, whether it reaches its upstream.
+/// A started standby normally streams long before this. If it doesn't, the lab checks at this interval whether it
+/// reaches its upstream.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
+/// After this long, the lab logs in to see whether it is even running. That login may be refused and logged, if the
+/// standby is just replaying the new passwords.
+const SLOW_START: Duration = Duration::from_secs(8);
 
 pub struct Startup<'a> {
     lab: &'a Context,
@@ -153,20 +156,24 @@ impl<'a> Startup<'a> {
         drop(self.primary_starting.subscribe().wait_for(|begun| *begun).await);
         lab.show_node_activity(name, "starting").await;
 
+        // A login with the wrong password would be a false lead in the standby's log, so the lab waits until the
+        // standby has replayed the new passwords.
+        let control = self.launch_node(plan, lab.control_passwords()).await?;
         let slots = self.slots_to_create(name);
+        let awaited: Vec<&NodeName> = if slots.is_empty() {
+            self.standbys.iter().map(|plan| &plan.name).collect()
+        } else {
+            vec![name]
+        };
+        tokio::select! {
+        () = self.streaming.wait_for_all(&awaited) => {}
+        failure = node::wait_for_exit(lab, name) => return Err(failure),
+        }
+        node::wait_until_ready(lab, name, &control).await?;
         if slots.is_empty() {
-            // By the time that it is asked, it has replayed the lab's passwords, or will within a moment.
-            let control = self.launch_node(plan, lab.control_passwords()).await?;
-            let all: Vec<&NodeName> = self.standbys.iter().map(|plan| &plan.name).collect();
-            tokio::select! {
-                () = self.streaming.wait_for_all(&all) => {}
-                failure = node::wait_for_exit(lab, name) => return Err(failure),
-            }
-            return node::wait_until_ready(lab, name, &control).await;
+            return Ok(());
         }
 
-        let control = self.launch_node(plan, lab.template_passwords()).await?;
-        node::wait_until_ready(lab, name, &control).await?;
         control.execute(&sql::create_slots(&slots)).await?;
         self.open_links_to(name).await?;
         self.wait_for_standbys(name, &control).await
@@ -203,6 +210,15 @@ impl<'a> Startup<'a> {
         let mut waiting = self.standbys_of(node);
         self.started.wait_for_all(&waiting).await;
 
+        // A delay or a recovery target would keep a standby from catching up.
+        let mut settings = self.topology.settings.keys();
+        let holds_back_replay = settings.any(|name| name.to_ascii_lowercase().starts_with("recovery_"));
+        let query = if holds_back_replay {
+            sql::STREAMING
+        } else {
+            sql::STREAMING_AND_REPLAYED
+        };
+
         let mut since = Instant::now();
         let mut all_running = false;
         let mut next_check = since + CHECK_AFTER;
@@ -211,7 +227,7 @@ impl<'a> Startup<'a> {
                 return Err(standby::stream_timeout_error(name, node, STREAM_TIMEOUT));
             }
 
-            let streaming = control.query_column(sql::STREAMING).await?;
+            let streaming = control.query_column(query).await?;
             let streams = |name: &&NodeName| streaming.iter().any(|sender| sender == name.as_str());
             let (arrived, late): (Vec<_>, Vec<_>) = waiting.into_iter().partition(streams);
             for name in arrived {
@@ -224,13 +240,17 @@ impl<'a> Startup<'a> {
                 break;
             }
 
+            // The timeout restarts, because the time that a server took to start says nothing about the time that it
+            // takes to connect.
+            if !all_running && since.elapsed() >= SLOW_START {
+                self.wait_until_running(&waiting).await?;
+                all_running = true;
+                since = Instant::now();
+            }
             if Instant::now() >= next_check {
-                if self.diagnose_late_standbys(&waiting, node, all_running).await? {
-                    // Restart the timeout: the time that a server took to start says nothing about the time that it
-                    // takes to connect.
+                if self.move_firewalled_relays(&waiting, node).await? {
                     since = Instant::now();
                 }
-                all_running = true;
                 next_check = Instant::now() + CHECK_AFTER;
             }
 
@@ -239,17 +259,15 @@ impl<'a> Startup<'a> {
         Ok(())
     }
 
-    /// Checks standbys that don't stream. On a busy machine they may not run yet, so it waits for them first. Once they
-    /// are `all_running`, it checks whether they can reach this host. Returns whether something has changed.
-    async fn diagnose_late_standbys(&self, late: &[&NodeName], upstream: &NodeName, all_running: bool) -> Result<bool> {
-        if !all_running {
-            try_join_all(late.iter().map(|name| async {
-                node::wait_until_ready(self.lab, name, &self.open_probe_connection(name)?).await
-            }))
-            .await?;
-            return Ok(true);
+    async fn wait_until_running(&self, late: &[&NodeName]) -> Result<()> {
+        for name in late {
+            node::wait_until_ready(self.lab, name, &self.open_probe_connection(name)?).await?;
         }
+        Ok(())
+    }
 
+    /// Checks whether standbys that aren't streaming can reach this host. Returns whether a relay was moved.
+    async fn move_firewalled_relays(&self, late: &[&NodeName], upstream: &NodeName) -> Result<bool> {
         let mut changed = false;
         for name in late {
             let probe = self.open_probe_connection(name)?;
