@@ -211,6 +211,10 @@ impl LabSession {
     pub fn handle_message(&mut self, msg: Msg) {
         let at = self.time_of_next_message();
         let is_tick = msg == Msg::Tick;
+        // What was typed just before the request must not cancel it.
+        if msg == Msg::Play(Playback::Test) {
+            self.report_shell_activity(at);
+        }
         self.record_and_apply_message(at, msg);
         if is_tick {
             self.report_shell_activity(at);
@@ -225,13 +229,25 @@ impl LabSession {
 
     /// A task's test waits for the learner's commands, and is repeated after them.
     fn report_shell_activity(&mut self, at: Stamp) {
-        let has_changed = self.context.shell_activity.take_change();
-        let busy_node = self.context.shell_activity.busy_node();
-        if let Some(script) = self.lab.shared.lesson()
-            && !script.experiments().is_empty()
-            && (has_changed || busy_node != script.goal.test.busy_shell)
-        {
+        let activity = &self.context.shell_activity;
+        let has_changed = activity.take_change();
+        let Some(script) = self
+            .lab
+            .shared
+            .lesson()
+            .filter(|script| !script.experiments().is_empty())
+        else {
+            return;
+        };
+
+        // What was typed before the task counts too, because it may have left a transaction open.
+        let has_begun_typing = activity.take_typing() && !script.goal.test.needs_request;
+        let busy_node = activity.busy_node();
+        if has_changed || busy_node != script.goal.test.busy_shell {
             self.record_and_apply_message(at, Msg::ShellActivity(busy_node));
+        }
+        if has_begun_typing {
+            self.record_and_apply_message(at, Msg::ShellTyping);
         }
     }
 

@@ -3,8 +3,10 @@
 mod can_restore;
 mod commits_wait;
 mod future_changes;
+mod no_writes;
 mod nothing_lost;
 mod rows_arrive;
+mod slots_in_use;
 mod survives_restart;
 mod test_session;
 mod wal_is_recycled;
@@ -107,6 +109,9 @@ async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
         Experiment::CommitsWait(standbys) => boxed(|| commits_wait::run(lab, primary, standbys)).await,
         Experiment::WalIsRecycled(limit) => boxed(|| wal_is_recycled::run(lab, primary, *limit)).await,
         Experiment::CanRestore(backup) => boxed(|| can_restore::run(lab, request, backup)).await,
+        Experiment::SlotsInUse(nodes) => boxed(|| slots_in_use::run(lab, nodes, &request.stopped)).await,
+        Experiment::NoWrites(nodes) => boxed(|| no_writes::run(lab, nodes)).await,
+        Experiment::Fault { .. } => unreachable!("the model runs a lesson's own experiments"),
         Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(lab, nodes)).await,
     }
 }
@@ -118,13 +123,7 @@ async fn report(lab: &Context, run: QueryRun, work: impl Future<Output = TestRes
 
     let result = result.map_err(|error| match error {
         TestError::Refused(failure) => failure,
-        TestError::Inconclusive(why) => {
-            let why = lab.without_secrets(&why.to_string());
-            TestFailure::new(
-                FailureKind::Inconclusive,
-                format!("one check couldn't be completed: {why}"),
-            )
-        }
+        TestError::Inconclusive(why) => TestFailure::inconclusive(&lab.without_secrets(&why.to_string())),
     });
     lab.send_to_model(Msg::Tested(run, result)).await;
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind};
+use replab_model::lessons::script::{Experiment, QuizQuestion, Script, Step, StepKind};
 
 /// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the
 /// program. So is feedback, which changes no result.
@@ -119,7 +119,16 @@ pub(super) fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> 
 }
 
 fn without_wording(mut step: Step) -> Step {
-    for query in &mut step.queries {
+    for experiment in &mut step.experiments {
+        if let Experiment::Fault { claim, .. } = experiment {
+            claim.clear();
+        }
+    }
+    for test in &mut step.fault_tests {
+        test.failure.clear();
+    }
+    let of_experiments = step.fault_tests.iter_mut().flat_map(|test| &mut test.queries);
+    for query in step.queries.iter_mut().chain(of_experiments) {
         query.name = None;
     }
     Step {

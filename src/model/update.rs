@@ -38,6 +38,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::Slept(_) => Vec::new(),
         Msg::ShellOpened => playing::on_shell_opened(lab),
+        Msg::ShellTyping => playing::on_shell_typing(lab),
         Msg::ShellActivity(busy_shell) => playing::on_shell_activity(lab, busy_shell),
         Msg::Tested(run, result) => playing::on_test_result(lab, run, result),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
@@ -192,7 +193,7 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
     if is_from_learner && let Some(script) = lab.shared.lesson_mut() {
         script.record_command(now, &command, answer.is_err());
         if answer.is_ok() && !command.is_why() && !script.experiments().is_empty() {
-            script.goal.test.last_command_at = Some(now);
+            script.goal.test.request(now);
         }
     }
     if let CommandOrigin::External(number) = origin {
@@ -272,6 +273,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::Slept(_)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
+        | Msg::ShellTyping
         | Msg::Tested(..)
         | Msg::Of(..) => Vec::new(),
     }

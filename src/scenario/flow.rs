@@ -12,7 +12,7 @@ use replab_model::NodeName;
 use replab_model::cluster::command::{Command, Sql, closest_spelling};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{Feedback, HighlightTarget, Step, StepKind};
+use replab_model::lessons::script::{Experiment, FaultTest, Feedback, HighlightTarget, Step, StepKind};
 
 use crate::spanned::{NodeRef, SpannedStep};
 use crate::steps;
@@ -232,6 +232,9 @@ impl FlowChecker<'_, '_> {
             for node in experiment.nodes() {
                 self.check_node_exists(node, span, true);
             }
+            if let Experiment::Fault { index, .. } = experiment {
+                self.check_fault_test(&step.fault_tests[*index], span);
+            }
             if experiment.is_restart() && self.topology.patroni.is_some() {
                 let why = "under Patroni, a test can't restart servers: remove this experiment";
                 self.reader.error(span.clone(), why);
@@ -249,6 +252,19 @@ impl FlowChecker<'_, '_> {
         }
 
         self.run.has_waited |= !step.queries.is_empty();
+    }
+
+    /// Whether its commands are accepted depends on the learner's repair, so only the names are checked.
+    fn check_fault_test(&mut self, test: &FaultTest, span: &Range<usize>) {
+        let named = test.commands().flat_map(|command| command.facts().names);
+        for node in named.chain(test.queries.iter().map(|query| query.node.clone())) {
+            if !self.run.lab.first_group().is_etcd(&node) {
+                self.check_node_exists(&node, span, true);
+            }
+        }
+        for condition in &test.conditions {
+            self.check_condition(condition, span);
+        }
     }
 
     fn open_session_or_fill_in_node(

@@ -11,6 +11,7 @@ mod jobs;
 pub mod learner;
 mod leftovers;
 mod lessons;
+mod repair_test;
 mod shell_pane;
 mod stalled;
 mod start_screen;

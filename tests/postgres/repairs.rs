@@ -4,7 +4,8 @@ mod own_lessons;
 
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::FailureKind::{
-    self, ChangeNotReplicated, CommitUnprotected, DataLost, NodeBroken, RestoreIncomplete, RowsMissing, WalKept,
+    self, ChangeNotReplicated, ClaimUnmet, CommitUnprotected, DataLost, NodeBroken, NotFenced, RestoreIncomplete,
+    RowsMissing, SlotAbandoned, WalKept,
 };
 use replab_model::lessons::script::{MistakeKind, Script, Solver, Step};
 use replab_model::{Model, Node};
@@ -50,7 +51,9 @@ async fn type_repair(harness: &mut Harness, lines: &[&str]) {
     let node = harness.model().nodes[0].name.clone();
     let opening = replab_drive::open_shell(&context, &node, replab_runtime::ShellSpec::default());
     let shell = harness.during(opening, |_| ()).await.unwrap();
-    let _running = context.shell_activity.follow(node, shell, false);
+    let _running = context
+        .shell_activity
+        .follow(node, shell, &replab_runtime::ShellSpec::default());
 
     let last_test = script(harness.model()).goal.test.started_at;
     for line in lines {
@@ -122,6 +125,10 @@ const ADVANCE_OLD_SLOTS: &str = "p$ for n in 1 2 3; do psql -c CHECKPOINT -c \"S
 const ENABLE: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub ENABLE'";
 const REFRESH: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'";
 const CREATE_PRODUCTS: &str = "b$ psql -c 'CREATE TABLE products (id int PRIMARY KEY, name text)'";
+const UNTIL_REPLAYED: &str = "p$ lsn=$(psql -Atc 'SELECT pg_current_wal_lsn()'); \
+    until psql -Atc \"SELECT bool_and(replay_lsn > '$lsn') FROM pg_stat_replication\" | grep t; do sleep 0.1; done";
+const ALARM_ONLY_IF_DISCONNECTED: &str = "sql p CREATE OR REPLACE FUNCTION seconds_behind() RETURNS numeric \
+    RETURN CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 0 ELSE 99 END";
 
 cases! {
     local_commits_are_refused_until_they_are_undone [as_processes: Quick, in_docker_18: Extended]: "73" "lock" 1,
@@ -134,7 +141,8 @@ cases! {
         [set!("s2", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl password=spring24'")] => Accepted;
     requested_slot_is_created: "72" "slot-missing" 1,
         ["p$ psql -c \"SELECT pg_create_physical_replication_slot('standby_1', true)\"", "s2$ rm $PGDATA/standby.signal"]
-            => Refused(NodeBroken, "standby.signal"),
+            => Refused(SlotAbandoned, "s1"),
+        ["sql p SELECT pg_drop_replication_slot('s1')"] => Refused(NodeBroken, "standby.signal"),
         ["s2$ touch $PGDATA/standby.signal"] => Accepted;
     delay_is_overridden_and_writes_are_deleted: "72" "apply-delay" 1,
         ["s1$ pg_ctl restart -o '-c recovery_min_apply_delay=0'"] => Refused(ChangeNotReplicated, "s1"),
@@ -142,6 +150,32 @@ cases! {
             "p$ psql -c 'DELETE FROM replab.writes WHERE ctid IN (SELECT ctid FROM replab.writes ORDER BY at LIMIT 3)'",
             set!("s1", "recovery_min_apply_delay = 0"),
         ] => Refused(DataLost(3), "p");
+
+    rebuild_abandons_the_slot: "72" "wrong-password" 1,
+        ["s1$ pg_ctl stop; rm -r $PGDATA/*; pg_basebackup -h $P_HOST -p $P_PORT -U replab_repl -D $PGDATA -R -c fast; pg_ctl start"]
+            => Refused(SlotAbandoned, "s1"),
+        [set!("s1", "primary_slot_name = 's1'")] => Accepted;
+    standby_cascades: "74" "connection-refused" 1,
+        [
+            "sql s2 SELECT pg_create_physical_replication_slot('s1', true)",
+            set!("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl application_name=s1'"),
+            "sql p SELECT pg_drop_replication_slot('s1')",
+            FREE_DISK,
+        ] => Accepted;
+    unrelated_table_is_published: "75" "subscription-disabled" 1,
+        ["p$ psql -c 'CREATE TABLE public.own (id int PRIMARY KEY); CREATE PUBLICATION own FOR TABLE public.own'", ENABLE] => Accepted;
+    old_primary_is_started_unfenced: "45" "" 1,
+        ["p$ pg_ctl start"] => Refused(NotFenced, "p"),
+        ["p$ sed -i '1i host all replab_writer all reject' $PGDATA/pg_hba.conf; pg_ctl reload"] => Accepted;
+    alarm_ignores_stopped_replay: "46" "" 1,
+        [ALARM_ONLY_IF_DISCONNECTED] => Refused(ClaimUnmet, "s1");
+    both_standbys_are_delayed [as_processes: Short]: "55" "" 1,
+        [set!("s2", "recovery_min_apply_delay = 500"), "pause", UNTIL_REPLAYED, "readers 4 at 200/s from standbys"]
+            => Refused(ClaimUnmet, "s1"),
+        ["resume", "readers 4 at 200/s from sticky"] => Accepted;
+    only_the_order_of_standbys_changes: "52" "" 2,
+        ["sync first 1 (s1, s2)"] => Refused(ClaimUnmet, "s1"),
+        ["sync any 1 (s1, s2)", "commit remote_apply"] => Accepted;
 
     clients_table_is_unlogged: "73" "lock" 1,
         ["p$ pg_ctl restart; psql -c 'ALTER PUBLICATION replab DROP TABLE writes; ALTER TABLE writes SET UNLOGGED'"]
@@ -263,7 +297,7 @@ async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
     open_task(&mut harness, script_of("72", "wrong-password"), 1).await;
     let rebuild = [
         "s1$ pg_ctl stop; rm -r $PGDATA/*",
-        "s1$ pg_basebackup -h $P_HOST -p $P_PORT -U replab_repl -D $PGDATA -d application_name=s1 -c fast -R; pg_ctl start",
+        "s1$ pg_basebackup -h $P_HOST -p $P_PORT -U replab_repl -D $PGDATA -d application_name=s1 -c fast -R -S s1; pg_ctl start",
         set!("p", "synchronous_standby_names = ''"),
     ];
     attempt(&mut harness, &rebuild, Refused(CommitUnprotected, "s2")).await;
@@ -280,4 +314,35 @@ async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
         (2, 1, 1, 0)
     );
     harness.close().await;
+}
+
+/// For the lessons that need a newer PostgreSQL than the installed one may be.
+async fn attempt_in_docker(lesson: &str, lines: &[&str], expected: Verdict) {
+    let (topology, writer) = shape_of(lesson);
+    let Some(mut harness) = Harness::in_docker(18, topology, writer).await else {
+        return;
+    };
+    open_task(&mut harness, script_of(lesson, ""), 1).await;
+    attempt(&mut harness, lines, expected).await;
+    harness.close().await;
+}
+
+#[lab_test(extended, multi_thread, lesson = "48")]
+async fn all_prices_are_deleted() {
+    attempt_in_docker(
+        "48",
+        &[
+            "sql b DELETE FROM replab.items",
+            "sql a DELETE FROM replab.items",
+            "diff a b",
+        ],
+        Untested,
+    )
+    .await;
+}
+
+#[lab_test(extended, multi_thread, lesson = "47")]
+async fn subscriber_is_only_slowed_down() {
+    let lines = [set!("a1", "synchronized_standby_slots = ''"), "slow a1 b 400ms"];
+    attempt_in_docker("47", &lines, Refused(ClaimUnmet, "standby")).await;
 }

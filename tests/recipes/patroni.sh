@@ -72,7 +72,7 @@ on p pg_ctl start -D "$conf" -l p/log >said
 sql p "CREATE TABLE orders AS SELECT 'tea' AS item"
 
 warned patroni-start main
-warned patroni-adopt '*max_connections*'
+warned patroni-adopt '*shared_buffers|8MB*'
 paste patroni-adopt '/=# /d; s/systemctl/false/' >/dev/null
 [ -d "$old" ] || fail 'the directory of a running server was moved'
 follow patroni-adopt

@@ -38,7 +38,7 @@ sql() { on "$1" psql -XAtq -v ON_ERROR_STOP=1 -c "$2"; }
 ctl() { on "$1" pg_ctl -D "$SITE/$1/data" -l "$SITE/$1/server.log" "$2" >/dev/null; }
 
 cat >test-initdb <<END
-initdb "\$@" --no-sync --wal-segsize=1 --locale=C -U postgres --auth-local=trust >/dev/null
+initdb "\$@" --no-sync --wal-segsize=1 --locale=C -U postgres --auth-local=trust >/dev/null || exit
 grep ^local \$PGDATA/pg_hba.conf >~/hba && mv ~/hba \$PGDATA/pg_hba.conf
 printf '%s\n' "listen_addresses = ''" "unix_socket_directories = '$SITE'" 'fsync = off' 'shared_buffers = 8MB' \\
     'wal_retrieve_retry_interval = 100ms' 'wal_receiver_status_interval = 1s' >>\$PGDATA/postgresql.conf

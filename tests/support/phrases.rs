@@ -175,6 +175,9 @@ phrases! {
     "src/ui/panels/lesson/mistake.rs" {
         TRY_AGAIN = "you can try again";
     }
+    "src/ui/panels/lesson/repair_test.rs" {
+        TEST_OFFER = "Press F4 to test";
+    }
     "src/ui/panels/lesson/next.rs" {
         HINT_OFFER = "H for a hint";
         SOLUTION_OFFER = "H for a solution";

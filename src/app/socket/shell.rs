@@ -69,9 +69,9 @@ pub fn open_requested_shell(
 
     tokio::spawn(async move {
         let spec = ShellSpec { argv, env, terminal };
-        match replab_drive::open_shell(&context, &node, spec).await {
+        match replab_drive::open_shell(&context, &node, spec.clone()).await {
             Ok(shell) => {
-                let shell = context.shell_activity.follow(node, shell, terminal.is_some());
+                let shell = context.shell_activity.follow(node, shell, &spec);
                 let _ = opened.send(shell).await;
                 request.answer(Reply {
                     journal: banner,

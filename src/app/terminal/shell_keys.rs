@@ -2,6 +2,7 @@
 //! it.
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use replab_ui::input::keys::Key;
 use replab_ui::panels::shell::{ExpectedKey, ShellScreen};
 
 use crate::app::terminal::inputs::InputEvent;
@@ -23,7 +24,7 @@ pub enum ShellInput {
     /// Scroll the lesson's text down by so many lines; negative is up.
     ScrollLesson(isize),
     /// Press this key of the lab, and stay in the shell.
-    LabKey(char),
+    LabKey(Key),
 }
 
 /// None for the mouse and for resizing, which the lab handles.
@@ -68,7 +69,7 @@ fn pane_key(key: &KeyEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
 }
 
 /// The lab's key that a key stands for in a lesson. A full-screen program gets all keys.
-fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<char> {
+fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<Key> {
     let has_modifier = key.modifiers.intersects(KeyModifiers::CONTROL | KeyModifiers::ALT);
     if expected == ExpectedKey::NoLesson || has_modifier || shell.terminal().alternate_screen() {
         return None;
@@ -76,10 +77,11 @@ fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Opt
 
     match (key.code, expected) {
         // In a shell, `$` means the next shell.
-        (KeyCode::F(2), _) => Some('$'),
-        (KeyCode::F(3), _) => Some('H'),
+        (KeyCode::F(2), _) => Some(Key::Char('$')),
+        (KeyCode::F(3), _) => Some(Key::Char('H')),
+        (KeyCode::F(4), _) => Some(Key::F4),
         (KeyCode::Char(c @ ' '), ExpectedKey::Space) | (KeyCode::Char(c @ '1'..='9'), ExpectedKey::Digit) => {
-            shell.is_at_empty_prompt().then_some(c)
+            shell.is_at_empty_prompt().then_some(Key::Char(c))
         }
         _ => None,
     }

@@ -178,7 +178,7 @@ impl Shells {
                 view.shell.is_used_since_text = true;
                 self.send(&node, bytes);
             }
-            ShellInput::LabKey(key) => return Some(Routed::ToLab(Key::Char(key))),
+            ShellInput::LabKey(key) => return Some(Routed::ToLab(key)),
             ShellInput::Leave => view.leave_shell(),
             ShellInput::Zoom => view.zoom = !view.zoom,
             ShellInput::ScrollBack(pages) => {

@@ -166,8 +166,8 @@ impl<'a> Startup<'a> {
             vec![name]
         };
         tokio::select! {
-        () = self.streaming.wait_for_all(&awaited) => {}
-        failure = node::wait_for_exit(lab, name) => return Err(failure),
+            () = self.streaming.wait_for_all(&awaited) => {}
+            failure = node::wait_for_exit(lab, name) => return Err(failure),
         }
         node::wait_until_ready(lab, name, &control).await?;
         if slots.is_empty() {

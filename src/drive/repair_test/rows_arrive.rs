@@ -24,8 +24,9 @@ pub(super) async fn run(lab: &Context, primary: &NodeName, nodes: &[NodeName], b
 
     for node in nodes {
         let sample = control_of(lab, node)?.sample().await?;
+        let subscriptions = sample.setup.unwrap_or_default().subscriptions;
         let tables = if sample.role == Role::Primary && node != primary {
-            published_tables(lab, primary, baseline.tables()?).await?
+            published_tables(lab, primary, baseline.tables()?, &subscriptions).await?
         } else {
             Vec::new()
         };
@@ -33,7 +34,6 @@ pub(super) async fn run(lab: &Context, primary: &NodeName, nodes: &[NodeName], b
             send_marker(lab, primary, node).await?;
         }
 
-        let subscriptions = sample.setup.unwrap_or_default().subscriptions;
         for (database, table) in &tables {
             let target_database = subscribing_database(node, &subscriptions, database)?;
             let copies = TestSession::tables(lab, node, target_database).await?;
@@ -74,9 +74,19 @@ async fn published_tables(
     lab: &Context,
     primary: &NodeName,
     baseline: &[SavedTable],
+    subscriptions: &[SampledSubscription],
 ) -> TestResult<Vec<(String, UserTable)>> {
+    let earlier = baseline.iter().filter(|saved| saved.table.is_published);
+    let task_databases: Vec<&String> = earlier.map(|saved| &saved.database).collect();
+
     let mut published = Vec::new();
     for database in control_of(lab, primary)?.query_column(sql::DATABASES).await? {
+        // A new publication in another database has nothing to do with this subscriber.
+        let is_subscribed = subscriptions.iter().any(|one| one.source_database() == database);
+        if !is_subscribed && !task_databases.is_empty() && !task_databases.contains(&&database) {
+            continue;
+        }
+
         for table in TestSession::tables(lab, primary, &database).await? {
             let was_published = baseline
                 .iter()
@@ -137,14 +147,14 @@ impl ReplicatedTable<'_> {
         let before = self.target.hashes(self.table).await?;
         let [hash, ctid] = self.source.pair(&self.table.insert_new_row()).await?;
         let count_before = before.count_of(&hash);
-        let arrival = self.await_count(&hash, count_before + 1, "an INSERT into").await;
+        let arrival = self.await_count(&hash, count_before + 1, "INSERT into").await;
         if !self.table.has_replica_identity {
             return arrival;
         }
 
         self.source.values(&self.table.delete_row(&hash, &ctid)).await?;
         arrival?;
-        self.await_count(&hash, count_before, "a DELETE from").await
+        self.await_count(&hash, count_before, "DELETE from").await
     }
 
     /// Waits until the subscriber has so many rows with this hash.
@@ -154,7 +164,7 @@ impl ReplicatedTable<'_> {
             if !polling.retry().await {
                 let node = &self.target.node;
                 let text = format!(
-                    "{change} {} on {} didn't reach {node}",
+                    "the lab's {change} {} on {} didn't reach {node}, so you may see its test row until you fix that",
                     self.table.name, self.source.node
                 );
                 return Err(refusal_with_log(node, FailureKind::ChangeNotReplicated, text));

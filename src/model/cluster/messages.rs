@@ -290,6 +290,8 @@ pub enum Playback {
     Hint,
     /// Continue after a task that has no solution to show, without its points.
     GiveUp,
+    /// Test the repair as soon as the goal holds.
+    Test,
     /// Go to this chapter, counted from 0: the cluster is rebuilt and brought to that state.
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
@@ -317,11 +319,13 @@ impl FromStr for Playback {
     fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let number = |word: &str| word.parse::<usize>().ok().and_then(|n| n.checked_sub(1));
-        let none = || format!("{text} is not a lesson command: next, back, hint, answer N, chapter N, step N, again");
+        let none =
+            || format!("{text} is not a lesson command: next, back, hint, test, answer N, chapter N, step N, again");
         match words[..] {
             ["next"] => Ok(Self::Next),
             ["back"] => Ok(Self::Back),
             ["hint"] => Ok(Self::Hint),
+            ["test"] => Ok(Self::Test),
             ["again"] => Ok(Self::Restart),
             ["answer" | "choose", n] => number(n).map(Self::Answer).ok_or_else(none),
             ["chapter", n] => number(n).map(Self::Jump).ok_or_else(none),
@@ -396,6 +400,8 @@ pub enum Msg {
     ShellOpened,
     /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.
     ShellActivity(Option<NodeName>),
+    /// During a task with a test, someone has typed in an interactive shell. Released versions sent `ShellActivity` instead.
+    ShellTyping,
     /// The result of an experiment, or of saving its baseline.
     Tested(QueryRun, Result<(), TestFailure>),
     /// An operation ended.

@@ -48,6 +48,7 @@
 
 mod actions;
 mod checks;
+mod fault_test;
 mod goal_queries;
 mod mistakes;
 mod query;
@@ -61,7 +62,7 @@ mod your_turn;
 
 pub use goal_queries::on_goal_answer;
 pub use reader::{handle_playback_key, resume_at_bookmark};
-pub use repair_test::{on_shell_activity, on_test_result};
+pub use repair_test::{on_shell_activity, on_shell_typing, on_test_result};
 pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};

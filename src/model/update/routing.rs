@@ -32,6 +32,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Slept(_)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
+        | Msg::ShellTyping
         | Msg::Tested(..)
         | Msg::Graded(..)
         | Msg::Shop(_)

@@ -62,6 +62,15 @@ pub fn have_standbys_passed(segment: Segment) -> String {
     )
 }
 
+/// The inactive slots that keep WAL, apart from a standby's copies of failover slots.
+pub const UNUSED_SLOTS: &str = "\
+SELECT slot_name FROM pg_replication_slots s WHERE NOT active AND restart_lsn IS NOT NULL
+    AND NOT (pg_is_in_recovery() AND to_jsonb(s) ->> 'synced' IS NOT DISTINCT FROM 'true') ORDER BY 1";
+
+/// Whether this session could write to the clients' table.
+pub const CAN_WRITE: &str =
+    "SELECT current_setting('transaction_read_only') = 'off' AND has_table_privilege('replab.writes', 'INSERT')";
+
 /// What keeps this segment in `pg_wal`, in words. No row once it is removed.
 pub fn describe_keeper_of(segment: Segment) -> String {
     format!(

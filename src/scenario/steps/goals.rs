@@ -1,7 +1,7 @@
 //! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
 
 use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{Experiment, GoalQuery, Step, StepKind};
+use replab_model::lessons::script::{Experiment, FaultTest, GoalQuery, Step, StepKind};
 
 use crate::spanned::{SpannedStep, TextSpans};
 use crate::steps::StepParser;
@@ -9,6 +9,8 @@ use crate::table::{self, Span, SpannedText, TomlTable};
 
 /// `within` of a goal by default, counted from the last step of the built-in solution.
 const GOAL_WITHIN_MS: u64 = 60_000;
+/// `within` of a lesson's own experiment by default.
+const EXPERIMENT_WITHIN_MS: u64 = 15_000;
 /// The most queries that a step may have. Each needs a connection of its own.
 pub(super) const QUERIES_MAX: usize = 8;
 /// The screen lists all experiments of a test.
@@ -36,7 +38,7 @@ impl StepParser<'_, '_> {
         let mut text_spans = TextSpans::default();
         (step.queries, text_spans.queries) = self.parse_queries("goal");
         (step.forbidden, text_spans.conditions) = self.parse_conditions("forbid");
-        (step.experiments, text_spans.experiments) = self.parse_experiments();
+        self.parse_experiments(&mut step, &mut text_spans);
         self.parse_feedback(&mut step, &mut text_spans);
         SpannedStep {
             spans,
@@ -45,18 +47,53 @@ impl StepParser<'_, '_> {
         }
     }
 
-    /// The experiments of `test`, in the order in which they run, and their positions.
-    fn parse_experiments(&mut self) -> (Vec<Experiment>, Vec<Span>) {
+    /// Reads `test` and the lesson's own experiments, in the order in which they run.
+    fn parse_experiments(&mut self, step: &mut Step, text_spans: &mut TextSpans) {
         let texts = self.expanded_texts("test");
-        if let Some(first_excess) = texts.get(EXPERIMENTS_MAX) {
+        let tables = self.table.tables("experiment");
+        let mut spans = texts
+            .iter()
+            .map(|text| &text.span)
+            .chain(tables.iter().map(|table| &table.heading));
+        if let Some(first_excess) = spans.nth(EXPERIMENTS_MAX) {
             let why = format!("a test can have at most {EXPERIMENTS_MAX} experiments");
-            self.reader.error(first_excess.span.clone(), why);
+            self.reader.error(first_excess.clone(), why);
         }
 
         let texts = texts.into_iter().take(EXPERIMENTS_MAX);
         let mut parsed: Vec<(Experiment, Span)> = texts.filter_map(|text| self.reader.parse(text)).collect();
+        for (index, table) in tables.iter().take(EXPERIMENTS_MAX).enumerate() {
+            let mut parser = StepParser {
+                reader: self.reader,
+                table,
+                vars: self.vars.clone(),
+                task_hints: &[],
+                bytes: self.bytes,
+            };
+            let claim = parser.trimmed_string("claim").unwrap_or_default();
+            step.fault_tests.push(parser.parse_fault_test());
+            self.bytes = parser.bytes;
+            parsed.push((Experiment::Fault { index, claim }, table.heading.clone()));
+        }
+
         parsed.sort_by_key(|(experiment, _)| experiment.clone());
-        parsed.into_iter().unzip()
+        (step.experiments, text_spans.experiments) = parsed.into_iter().unzip();
+    }
+
+    fn parse_fault_test(&mut self) -> FaultTest {
+        let [fault, undo] = ["fault", "undo"].map(|field| {
+            let texts = self.expanded_texts(field).into_iter();
+            texts.filter_map(|text| Some(self.parse_command(text)?.0)).collect()
+        });
+        FaultTest {
+            fault,
+            conditions: self.parse_conditions("expect").0,
+            queries: self.parse_queries("expect").0,
+            within_ms: self.parse_duration_ms("within").unwrap_or(EXPERIMENT_WITHIN_MS),
+            during_ms: self.parse_duration_ms("during").unwrap_or(0),
+            undo,
+            failure: self.trimmed_string("failure").unwrap_or_default(),
+        }
     }
 
     /// Reads `done` into the step, and checks that the learner can do it.

@@ -5,7 +5,7 @@ use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
     heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
     open_history, promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page,
-    select_next_group, selected_node_name, show_next_hint, stop_or_start, toggle_autoplay, toggle_freeze,
+    select_next_group, selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_freeze,
     toggle_mouse_capture, toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
@@ -208,6 +208,9 @@ pub const TABLE: &[KeyBinding] = &[
     Lesson
         .new_binding(&[C('H')], "hint", Send(show_next_hint))
         .help("show a hint, if the lesson has one for this step"),
+    Lesson
+        .new_binding(&[Key::F4], "test", Send(test_repair))
+        .help("test your repair, which may restart servers"),
     Lesson
         .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
         .help("go back to the previous text"),

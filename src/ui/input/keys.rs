@@ -52,12 +52,14 @@ pub enum Key {
     End,
     PageUp,
     PageDown,
+    F4,
     /// One with a modifier that means nothing here: Alt-k is not k.
     Other,
 }
 
 /// The keys that print nothing, each with its name and its code in the terminal.
-const NAMED_KEYS: [(Key, &str, KeyCode); 15] = [
+const NAMED_KEYS: [(Key, &str, KeyCode); 16] = [
+    (Key::F4, "F4", KeyCode::F(4)),
     (Key::Char(' '), "Space", KeyCode::Char(' ')),
     (Key::Enter, "Enter", KeyCode::Enter),
     (Key::Esc, "Esc", KeyCode::Esc),

@@ -349,6 +349,9 @@ pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
                 ExpectedKey::None | ExpectedKey::NoLesson => {}
             }
 
+            if script.offers_test() {
+                add("F4", "test");
+            }
             if let Some(node) = lesson::node_after(&shell.node, model) {
                 add(NEXT_SHELL_KEY, &format!("shell on {node}"));
             }

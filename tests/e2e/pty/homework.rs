@@ -7,6 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::learner::TEST;
 use super::shell_pane::LEAVE;
 use super::{ExitMethod, SMALL, end, leave};
 use crate::support::env::{Backend, TestEnv};
@@ -303,9 +304,9 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
         terminal.keys("$");
         terminal.until_text(&format!("{}p ", phrases::FOCUSED_SHELL));
         terminal.keys("psql -h $S1_HOST -p $S1_PORT -c 'ALTER SYSTEM RESET recovery_min_apply_delay' \\\r");
-        terminal.keys("-c 'SELECT pg_reload_conf()'; read answer\r");
-        terminal.until_text("your command on p");
-        terminal.keys("\r");
+        terminal.keys("-c 'SELECT pg_reload_conf()'\r");
+        terminal.until_text(phrases::TEST_OFFER);
+        terminal.keys(TEST);
         terminal.until_text("✔ nothing was lost");
         terminal.until_text("What was the cause?");
         terminal.keys(LEAVE);

@@ -17,6 +17,7 @@ use crate::support::terminal::{Terminal, number_after};
 
 const NEXT_SHELL: &str = "\x1bOQ";
 const HINT: &str = "\x1bOR";
+pub(super) const TEST: &str = "\x1bOS";
 const DOWN: &str = "\x1b[B";
 
 /// What a learner does besides following the lesson.
@@ -317,6 +318,22 @@ impl<S: Screen> Learner<S> {
         }
     }
 
+    /// A recipe may be longer than the screen.
+    fn turn_to_last_page(&mut self) {
+        let rest_of = |screen: &str| {
+            screen
+                .lines()
+                .find(|line| line.contains(phrases::MORE_LINES))
+                .map(str::to_owned)
+        };
+        while let Some(rest) = rest_of(&self.terminal.text()) {
+            self.terminal.keys(" ");
+            self.terminal.until("the next page", |screen| {
+                (rest_of(screen).as_ref() != Some(&rest)).then_some(())
+            });
+        }
+    }
+
     /// Without leaving the shell.
     fn continue_after_reading(&mut self) {
         self.terminal.until("the offer to continue", |screen| {
@@ -342,7 +359,9 @@ impl<S: Screen> Learner<S> {
             // The turn is shown with this text.
             StepKind::Say(_) if next.is_some_and(|next| next.by_learner) => {}
             StepKind::Say(text) | StepKind::Observe(text) => {
-                if !step.is_recipe() {
+                if step.is_recipe() {
+                    self.turn_to_last_page();
+                } else {
                     self.type_commands_of(text);
                 }
                 self.continue_after_reading();
@@ -398,6 +417,9 @@ impl<S: Screen> Learner<S> {
             self.leave_shell();
             self.terminal.until_text(phrases::SOLUTION_OFFER);
             self.terminal.keys("H");
+        } else if !goal.experiments.is_empty() {
+            self.terminal.until_text(phrases::TEST_OFFER);
+            self.terminal.keys(TEST);
         }
     }
 

@@ -94,6 +94,81 @@ fn no_experiment_begins_while_the_learner_runs_a_command() {
 }
 
 #[test]
+fn after_typing_the_test_waits_for_its_key_or_a_lab_command() {
+    let lab_command = Msg::Command("clients 3".parse().unwrap(), CommandOrigin::User);
+    for request in [Msg::Play(Playback::Test), lab_command] {
+        let mut lab = Lab::of_file(LESSON, true);
+        finish_experiment(&mut lab, Err(FailureKind::NodeBroken));
+        lab.msg(Msg::ShellTyping);
+        lab.msg(Msg::ShellActivity(None));
+        assert_no_experiment(&mut lab);
+        assert!(lab.script().offers_test());
+
+        lab.msg(request.clone());
+        lab.wait(2_000);
+        lab.msg(Msg::ShellTyping);
+        pass(&mut lab, 1);
+        assert_no_experiment(&mut lab);
+
+        lab.msg(request);
+        pass(&mut lab, 4);
+        assert_eq!(points(&lab), 1);
+    }
+}
+
+#[test]
+fn recovered_rows_do_not_count_as_lost() {
+    let mut lab = Lab::of_file(LESSON, true);
+    finish_experiment(&mut lab, Err(FailureKind::DataLost(3)));
+    assert_eq!(lab.script().costs.lost_writes, 3);
+
+    lab.msg(Msg::Play(Playback::Test));
+    pass(&mut lab, 5);
+    assert_eq!(lab.script().costs.lost_writes, 0);
+}
+
+fn with_own_experiment(fault: &str, expect: &str) -> String {
+    let test = LESSON.lines().find(|line| line.starts_with("test")).unwrap();
+    let experiment = format!(
+        "[[step.experiment]]\nclaim = 'C'\nfault = ['commit off', '{fault}']\nexpect = '{expect}'\n\
+         undo = 'commit remote_write'\nfailure = 'F'"
+    );
+    LESSON.replace(test, &experiment)
+}
+
+#[test]
+fn a_lessons_own_experiment_undoes_its_fault_whatever_the_result() {
+    for (fault, expect, failure) in [
+        ("commit local", "level = local", None),
+        ("commit local", "level = on", Some(FailureKind::ClaimUnmet)),
+        ("promote p", "level = off", Some(FailureKind::Inconclusive)),
+    ] {
+        let copy = StudentCopy::of_text("t", &with_own_experiment(fault, expect), None).unwrap();
+        let mut lab = Lab::of_file(&copy.text, true);
+        for _ in 0..10 {
+            lab.wait(5_000);
+        }
+        assert_eq!(lab.script().goal.test.failure.as_ref().map(|found| found.kind), failure);
+        assert_eq!(points(&lab), u32::from(failure.is_none()));
+        assert_eq!(lab.model.first_group().writer.plan.level.word(), "remote_write");
+    }
+}
+
+#[test]
+fn a_lessons_own_experiment_is_checked_like_its_other_steps() {
+    for (fault, expect) in [
+        ("shell p id", "level = on"),
+        ("kill s9", "level = on"),
+        ("kill s1", "state(s9) = down"),
+    ] {
+        assert!(
+            replab_scenario::parse("t", &with_own_experiment(fault, expect)).is_err(),
+            "{fault}"
+        );
+    }
+}
+
+#[test]
 fn the_goal_must_hold_again_after_the_experiments() {
     let mut lab = Lab::of_file(LESSON, true);
     pass(&mut lab, 4);

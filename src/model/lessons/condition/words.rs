@@ -42,6 +42,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("archiver", ArchiverState::WORDS),
     ("wal_source", WalSource::WORDS),
     ("replay_paused", YES_NO),
+    ("level_flushes", YES_NO),
     ("replay_paused_by", &["nobody", "person", "postgresql", "target"]),
     ("idle", YES_NO),
     ("pending_restart", YES_NO),

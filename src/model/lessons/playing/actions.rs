@@ -84,7 +84,7 @@ impl LessonRunner<'_> {
         self.move_to_command_index(index, Some(all_ops))
     }
 
-    fn command_timeout_error(&self, ops: &[OpId]) -> Option<String> {
+    pub(super) fn command_timeout_error(&self, ops: &[OpId]) -> Option<String> {
         let shared = &self.lab.shared;
         let within_ms = shared.extended_since(
             self.step_started_at(),
@@ -112,7 +112,7 @@ impl LessonRunner<'_> {
 
     /// PostgreSQL's error for one of these statements. None if a later step checks the result: then the error is an
     /// answer like any other.
-    fn sql_error(&self, ops: &[OpId]) -> Option<String> {
+    pub(super) fn sql_error(&self, ops: &[OpId]) -> Option<String> {
         let (state, text) = ops
             .iter()
             .find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;

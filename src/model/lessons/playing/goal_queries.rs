@@ -71,7 +71,7 @@ impl LessonRunner<'_> {
             return;
         };
 
-        let queries = &script.steps[step].queries;
+        let queries = script.steps[step].queries_during(script.goal.test.fault.as_ref());
         script.goal.readings.resize_with(queries.len(), QueryReading::default);
         for (index, (query, reading)) in queries.iter().zip(&mut script.goal.readings).enumerate() {
             let run = QueryRun {

@@ -102,6 +102,7 @@ impl LessonRunner<'_> {
             Playback::Back => self.go_to_previous_text(),
             Playback::Answer(choice) => self.answer_question(choice),
             Playback::Hint => self.show_next_hint(),
+            Playback::Test => self.request_test(),
             Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),

@@ -3,7 +3,8 @@
 //! A goal only shows that the symptom is gone. For example, commits also stop hanging if the learner turns synchronous
 //! replication off. A task's `test` therefore lists *experiments*, which act on the cluster to see whether it works.
 //! This module requests them with `Effect::Experiment`. `drive/repair_test/` has one file per experiment, and reports
-//! each result as `Msg::Tested`, so a replay reaches the same outcome without servers.
+//! each result as `Msg::Tested`, so a replay reaches the same outcome without servers. A lesson can also define
+//! experiments from commands and conditions, which `fault_test` runs.
 //!
 //! # Phases
 //!
@@ -16,16 +17,16 @@
 //! 4. Finally, the goal must hold again within `RECOVERY_MS`.
 //!
 //! The first failure ends the test. In a headless run, the step fails. A learner gets the task back with the reason,
-//! and the test isn't repeated until they have run another command, even one that only reads. A jump past the task
-//! skips both the baseline and the test.
+//! and the test isn't repeated until they ask for it or run another command. A jump past the task skips both the
+//! baseline and the test.
 //!
-//! The learner counts as *idle* when none of their lab or shell commands is running, and a second has passed since the
-//! last one. `drive/shell/activity.rs` guesses a shell's state by looking for prompts in its output, so it can be
-//! wrong.
+//! The learner counts as *idle* when none of their commands is running, and a second has passed since the last one.
+//! That covers lab commands and `replab shell NODE -- COMMAND`. The lab can't know what is going on in an interactive
+//! shell, so after typing there, the learner isn't idle until they send `Playback::Test` or a lab command.
 //!
 //! # Invariants
 //!
-//! - Only one experiment runs at a time, and none starts until the learner appears to be idle.
+//! - Only one experiment runs at a time, and none starts until the learner is idle.
 //! - A result counts only for the `QueryRun` that requested it. One that arrives after its step has ended is ignored.
 //! - The goal's readings are discarded after each experiment, because the experiment may have changed the cluster.
 //! - An experiment that the lab couldn't carry out is `Inconclusive`. The test doesn't pass, but the debrief doesn't
@@ -40,6 +41,7 @@
 use crate::cluster::command::CommandOrigin;
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
+use crate::cluster::network::links::{DirectionFaults, LinkEnd};
 use crate::cluster::work::ledger::ids_union;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
@@ -53,7 +55,7 @@ const QUIET_MS: u64 = 1_000;
 /// After the experiments, the goal must hold again within this time.
 const RECOVERY_MS: u64 = 20_000;
 /// A quoted log line is cut after so many characters.
-const QUOTE_CHARS: usize = 120;
+const QUOTE_CHARS: usize = 240;
 
 /// Stores the result of an experiment or a baseline, unless its step is over.
 pub fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailure>) -> Vec<Effect> {
@@ -75,7 +77,26 @@ pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Eff
     Vec::new()
 }
 
+/// Makes the test wait until the learner asks for it. A headless run has nobody to ask.
+pub fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
+    if let Some(script) = lab.shared.lesson_mut() {
+        script.goal.test.needs_request = script.is_interactive();
+    }
+    Vec::new()
+}
+
 impl LessonRunner<'_> {
+    pub(super) fn request_test(&mut self) {
+        let now = self.now();
+        let test = &mut self.script_mut().goal.test;
+        if test.passed.is_some() {
+            // This only resumes the running test, and mustn't queue another.
+            test.needs_request = false;
+        } else {
+            test.request(now);
+        }
+    }
+
     /// Starts the test, unless it has failed and nothing was done since.
     pub(super) fn start_test_if_due(&mut self) {
         if !self.script().goal.test.is_due() || self.is_learner_busy() {
@@ -101,6 +122,11 @@ impl LessonRunner<'_> {
 
         let outcome = outcome.map_err(|failure| self.record_test_failure(failure));
         if outcome.is_ok() {
+            // The learner has brought back whatever an earlier test missed.
+            if let Some(before) = self.script().goal.test.lost_writes_before {
+                self.script_mut().costs.lost_writes = before;
+            }
+
             let claims = joined(self.script().experiments().iter().map(Experiment::claim), ", ");
             self.log_to_journal(Tone::Good, format!("the repair has passed its test: {claims}"));
         }
@@ -110,6 +136,7 @@ impl LessonRunner<'_> {
 
     /// None while experiments are left.
     fn poll_experiments(&mut self) -> Option<Result<(), TestFailure>> {
+        self.poll_fault_test();
         let test = &mut self.script_mut().goal.test;
         if let Some(run) = test.running {
             let result = test.result.take()?;
@@ -128,14 +155,22 @@ impl LessonRunner<'_> {
             return None;
         }
 
+        if let &Experiment::Fault { index, .. } = experiment {
+            self.begin_run(self.script().goal.test.passed?);
+            self.start_fault_test(index);
+            return None;
+        }
+
         let model = self.lab.first_group();
+        let stopped = model.nodes.iter().filter(|node| !node.is_running());
         let Some(primary) = model.primary.clone() else {
             return Some(Err(TestFailure::new(FailureKind::NodeBroken, "there is no primary")));
         };
         let request = ExperimentRequest {
-            experiment: with_default_nodes(experiment.clone(), model),
+            experiment: with_nodes_to_test(experiment.clone(), model),
             primary,
             acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
+            stopped: stopped.map(|node| node.name.clone()).collect(),
             healthy_before: self.script().healthy_before_task.clone(),
         };
 
@@ -155,7 +190,7 @@ impl LessonRunner<'_> {
     }
 
     /// From now on, only new samples and answers count for the goal.
-    fn forget_goal_readings(&mut self) {
+    pub(super) fn forget_goal_readings(&mut self) {
         self.script_mut().goal.readings.clear();
         self.keep_step_waiting(StepProgress::Watching {
             since: self.now(),
@@ -177,12 +212,12 @@ impl LessonRunner<'_> {
 
     fn is_learner_busy(&self) -> bool {
         let test = &self.script().goal.test;
-        let has_just_typed = test
+        let has_just_acted = test
             .last_command_at
             .is_some_and(|at| self.now().ms_since(at) < QUIET_MS);
         let mut ops = self.lab.shared.ops.values();
         let has_command = ops.any(|op| matches!(op.origin, CommandOrigin::User | CommandOrigin::External(_)));
-        test.busy_shell.is_some() || has_just_typed || has_command
+        test.needs_request || test.busy_shell.is_some() || has_just_acted || has_command
     }
 
     /// Adds the last error that the failure's node has logged during the experiment.
@@ -213,16 +248,33 @@ impl LessonRunner<'_> {
             script.costs.failed_tests += 1;
         }
         if let FailureKind::DataLost(count) = failure.kind {
+            script
+                .goal
+                .test
+                .lost_writes_before
+                .get_or_insert(script.costs.lost_writes);
             script.costs.lost_writes = script.costs.lost_writes.max(count);
         }
         script.goal.test.failure.insert(failure).text.clone()
     }
 }
 
-fn with_default_nodes(mut experiment: Experiment, model: Model) -> Experiment {
-    let includes_primaries = experiment.is_restart();
-    if let Experiment::RowsArrive(nodes) | Experiment::CommitsWait(nodes) | Experiment::SurvivesRestart(nodes) =
-        &mut experiment
+fn with_nodes_to_test(mut experiment: Experiment, model: Model) -> Experiment {
+    if let Experiment::NoWrites(nodes) = &mut experiment {
+        nodes.retain(|node| {
+            let faults = model
+                .shared
+                .links
+                .faults_in_both_directions(&LinkEnd::Client, &node.clone().into());
+            !faults.iter().any(DirectionFaults::blocks)
+        });
+    }
+
+    let includes_primaries = matches!(experiment, Experiment::SlotsInUse(_) | Experiment::SurvivesRestart(_));
+    if let Experiment::RowsArrive(nodes)
+    | Experiment::CommitsWait(nodes)
+    | Experiment::SlotsInUse(nodes)
+    | Experiment::SurvivesRestart(nodes) = &mut experiment
         && nodes.is_empty()
     {
         let is_included = |node: &&Node| node.is_running() && (includes_primaries || node.is_standby());

@@ -263,7 +263,7 @@ impl LessonRunner<'_> {
 
     /// Continues after the open task without its goal.
     pub(super) fn give_up_task(&mut self) {
-        if self.script().can_give_up() {
+        if self.script().can_give_up() && self.script().goal.test.fault.is_none() {
             self.script_mut().record_given_up();
             self.finish_step(
                 false,
@@ -274,6 +274,10 @@ impl LessonRunner<'_> {
 
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
+        // An experiment must undo its fault first.
+        if self.script().goal.test.fault.is_some() {
+            return;
+        }
         let Some(first_step) = self.script().first_solution_step() else {
             return;
         };

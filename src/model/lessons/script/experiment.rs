@@ -26,6 +26,12 @@ pub enum Experiment {
     WalIsRecycled(u64),
     /// This backup and the archive have every acknowledged write.
     CanRestore(BackupName),
+    /// No slot on these nodes keeps WAL for nobody; without any, on all running ones.
+    SlotsInUse(Vec<NodeName>),
+    /// The lab's clients can't write to these nodes.
+    NoWrites(Vec<NodeName>),
+    /// The entry of the step's `fault_tests` with this index.
+    Fault { index: usize, claim: String },
     /// These nodes start from their files alone; without any, all running ones. It comes last, because a restart
     /// repairs some faults.
     SurvivesRestart(Vec<NodeName>),
@@ -35,8 +41,12 @@ impl Experiment {
     /// The nodes that it names.
     pub fn nodes(&self) -> &[NodeName] {
         match self {
-            Self::RowsArrive(nodes) | Self::CommitsWait(nodes) | Self::SurvivesRestart(nodes) => nodes,
-            Self::NothingLost | Self::WalIsRecycled(_) | Self::CanRestore(_) => &[],
+            Self::RowsArrive(nodes)
+            | Self::CommitsWait(nodes)
+            | Self::SlotsInUse(nodes)
+            | Self::NoWrites(nodes)
+            | Self::SurvivesRestart(nodes) => nodes,
+            Self::NothingLost | Self::WalIsRecycled(_) | Self::CanRestore(_) | Self::Fault { .. } => &[],
         }
     }
 
@@ -45,13 +55,16 @@ impl Experiment {
     }
 
     /// What it shows if it passes, for the list on the screen.
-    pub fn claim(&self) -> &'static str {
+    pub fn claim(&self) -> &str {
         match self {
             Self::NothingLost => "nothing was lost",
             Self::RowsArrive(_) => "data is flowing",
             Self::CommitsWait(_) => "commits are protected",
             Self::WalIsRecycled(_) => "the disk is safe",
             Self::CanRestore(_) => "we can restore",
+            Self::SlotsInUse(_) => "no slot is unused",
+            Self::NoWrites(_) => "clients can't write there",
+            Self::Fault { claim, .. } => claim,
             Self::SurvivesRestart(_) => "it survives a restart",
         }
     }
@@ -80,10 +93,12 @@ impl FromStr for Experiment {
                 _ => Err("wal-is-recycled needs a size from 8MB to 256MB, as in `wal-is-recycled 20MB`".to_owned()),
             },
             ["can-restore", backup] => name(backup).map(Self::CanRestore),
+            ["slots-in-use", nodes @ ..] => names(nodes).map(Self::SlotsInUse),
+            ["no-writes", nodes @ ..] if !nodes.is_empty() => names(nodes).map(Self::NoWrites),
             ["survives-restart", nodes @ ..] => names(nodes).map(Self::SurvivesRestart),
             _ => Err(format!(
                 "{} is not an experiment; choose from nothing-lost, rows-arrive NODES, commits-wait NODES, \
-                 wal-is-recycled SIZE, can-restore BACKUP and survives-restart NODES",
+                 wal-is-recycled SIZE, can-restore BACKUP, slots-in-use, no-writes NODES and survives-restart NODES",
                 quote_input(text)
             )),
         }
@@ -99,6 +114,8 @@ pub struct ExperimentRequest {
     pub acknowledged: WriteIds,
     /// The nodes that were healthy when the task began.
     pub healthy_before: Vec<NodeName>,
+    /// The nodes that aren't running, and will need their slots again.
+    pub stopped: Vec<NodeName>,
 }
 
 /// What an experiment has found.
@@ -118,6 +135,14 @@ impl TestFailure {
             text: text.into(),
             node: None,
         }
+    }
+
+    /// The lab couldn't carry out an experiment, for this reason.
+    pub fn inconclusive(why: &str) -> Self {
+        Self::new(
+            FailureKind::Inconclusive,
+            format!("one check couldn't be completed: {why}"),
+        )
     }
 
     #[must_use]
@@ -142,6 +167,11 @@ pub enum FailureKind {
     WalKept,
     NotArchived,
     RestoreIncomplete,
+    SlotAbandoned,
+    /// A client could write to a node that should be fenced.
+    NotFenced,
+    /// The conditions of the lesson's own experiment didn't hold.
+    ClaimUnmet,
     /// The task's goal no longer held after the experiments.
     GoalLost,
     /// The experiment couldn't be carried out, so its result is unknown.

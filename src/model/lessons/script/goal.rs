@@ -53,7 +53,7 @@ pub struct QueryReading {
 }
 
 /// The learner's progress in the current step.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GoalProgress {
     /// One for each query of the step, once it is polled.
     pub readings: Vec<QueryReading>,
@@ -168,7 +168,10 @@ impl Script {
 
     /// The queries of the current step, each with what is known of it.
     pub fn current_goal_queries(&self) -> impl Iterator<Item = (&GoalQuery, Option<&QueryReading>)> {
-        let queries = self.current_step().into_iter().flat_map(|step| &step.queries);
+        let queries = self
+            .current_step()
+            .into_iter()
+            .flat_map(|step| step.queries_during(self.goal.test.fault.as_ref()));
         queries
             .enumerate()
             .map(|(index, query)| (query, self.goal.readings.get(index)))

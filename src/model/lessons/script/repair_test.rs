@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::lessons::script::{Experiment, QueryRun, Script, TestFailure};
+use crate::lessons::script::{Experiment, FaultTestRun, QueryRun, Script, TestFailure};
 use crate::{NodeName, Stamp};
 
 /// The test of the open task.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RepairTest {
     /// How many experiments the running test has passed; None while no test is running.
     pub passed: Option<usize>,
@@ -22,9 +22,24 @@ pub struct RepairTest {
     pub last_command_at: Option<Stamp>,
     /// A node whose shell is running one of the learner's commands.
     pub busy_shell: Option<NodeName>,
+    /// Whether the learner has typed in a shell, and hasn't asked for the test since.
+    #[serde(default)]
+    pub needs_request: bool,
+    /// The lesson's own experiment that is in progress.
+    #[serde(default)]
+    pub fault: Option<FaultTestRun>,
+    /// The debrief's lost writes before this task's test first found any.
+    #[serde(default)]
+    pub lost_writes_before: Option<u64>,
 }
 
 impl RepairTest {
+    /// Lets the test start, continue or run again.
+    pub(crate) fn request(&mut self, now: Stamp) {
+        self.needs_request = false;
+        self.last_command_at = Some(now);
+    }
+
     /// Whether the cluster may have changed since the last test began. Otherwise another one would only repeat it.
     pub fn is_due(&self) -> bool {
         self.last_command_at >= self.started_at
@@ -35,6 +50,15 @@ impl Script {
     /// The experiments of the open task, in their order.
     pub fn experiments(&self) -> &[Experiment] {
         self.current_step().map_or(&[], |step| &step.experiments)
+    }
+
+    /// Whether the test would only start or continue if the learner asks for it.
+    pub fn offers_test(&self) -> bool {
+        let test = &self.goal.test;
+        if self.is_testing_repair() {
+            return test.needs_request && test.running.is_none() && self.next_experiment().is_some();
+        }
+        !self.experiments().is_empty() && self.is_goal_met() && (test.needs_request || !test.is_due())
     }
 
     pub fn is_testing_repair(&self) -> bool {

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::Command;
 use crate::lessons::condition::{Condition, Metric};
 use crate::lessons::script::{
-    ExpectedResult, Experiment, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion, ShortestRepair,
+    ExpectedResult, Experiment, FaultTest, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion,
+    ShortestRepair,
 };
 
 /// The heading and the name of the texts that say how to do it without replab.
@@ -130,6 +131,9 @@ pub struct Step {
     /// For a goal: the experiments that must pass once it holds, in the order in which they run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub experiments: Vec<Experiment>,
+    /// The definitions of the lesson's own experiments among them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fault_tests: Vec<FaultTest>,
     /// For a drill's debrief: what the learner's repair is compared with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortest_repair: Option<ShortestRepair>,
@@ -226,19 +230,27 @@ impl Step {
     pub fn has_own_sql(&self) -> bool {
         self.query().is_some()
             || self.polled_queries().next().is_some()
-            || self.commands().iter().any(Command::carries_sql)
+            || self.all_commands().any(Command::carries_sql)
     }
 
     /// Whether it runs a line of `sh`.
     pub fn runs_shell(&self) -> bool {
-        let has_command = self.commands().iter().any(|command| command.shell_script().is_some());
+        let has_command = self.all_commands().any(|command| command.shell_script().is_some());
         has_command || self.polled_queries().any(|query| query.in_shell)
     }
 
-    /// The queries of its goal and of its feedback.
+    /// Its own commands, and those of its experiments.
+    fn all_commands(&self) -> impl Iterator<Item = &Command> {
+        self.commands()
+            .iter()
+            .chain(self.fault_tests.iter().flat_map(FaultTest::commands))
+    }
+
+    /// The queries of its goal, its experiments and its feedback.
     fn polled_queries(&self) -> impl Iterator<Item = &GoalQuery> {
         self.queries
             .iter()
+            .chain(self.fault_tests.iter().flat_map(|test| &test.queries))
             .chain(self.feedback.iter().filter_map(Feedback::query))
     }
 

@@ -229,6 +229,13 @@ pub fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<I
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
+pub fn test_repair(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+    if running_lesson(model)?.experiments().is_empty() {
+        return Err("there is no repair to test here".to_owned());
+    }
+    Ok(Some(Intent::Play(Playback::Test)))
+}
+
 pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     match script.current_step().map(|s| s.hints.len()) {

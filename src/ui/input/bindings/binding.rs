@@ -145,12 +145,13 @@ impl KeyBinding {
 
     /// Whether it would show what a task hides.
     pub(crate) fn needs_hidden_panels(&self, model: Model, view: &View) -> bool {
-        const ALLOWED: [&str; 15] = [
+        const ALLOWED: [&str; 16] = [
             "shell",
             "why",
             "next",
             "answer",
             "hint",
+            "test",
             "reread",
             "chapter",
             "autoplay",

@@ -36,6 +36,9 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
         add(row.keys[0], row.label);
     }
 
+    if script.offers_test() {
+        add(Key::F4, "test");
+    }
     if script.has_hints_left() {
         add(Key::Char('H'), "hint");
     }

@@ -135,12 +135,10 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
-            format!(
-                "until {}  {} of {}",
-                condition.describe_as_goal(model),
-                age(since),
-                metrics::format_duration_setting(*within_ms)
-            )
+            let short = format!("until {}  {}", condition.describe_as_goal(model), age(since));
+            let long = format!("{short} of {}", metrics::format_duration_setting(*within_ms));
+            // The spinner and a space come before it.
+            if long.chars().count() + 2 <= width { long } else { short }
         }
         (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
             format!("until {}  {}", condition.describe_as_goal(model), age(since))

@@ -62,11 +62,18 @@ fn describe_wait(script: &Script) -> Option<String> {
     let test = &script.goal.test;
     match &test.busy_shell {
         _ if test.running.is_some() => None,
-        Some(node) => Some(format!(
-            "The test is waiting until your command on {node} ends, or you press Ctrl-C"
-        )),
+        Some(node) => Some(format!("The test is waiting until your command on {node} ends")),
+        None if script.offers_test() => {
+            let offer = if script.is_testing_repair() {
+                "You have typed, so press F4 to continue the test"
+            } else if test.failure.is_some() {
+                "No points are lost. Press F4 to test again"
+            } else {
+                "The symptom is gone. Press F4 to test your repair"
+            };
+            Some(format!("{offer}; it may restart servers"))
+        }
         None if script.is_testing_repair() => None,
-        None if test.is_due() => Some("The symptom is gone, so the lab is about to test the repair".to_owned()),
-        None => Some("You haven't lost any points. The lab tests again after your next command".to_owned()),
+        None => Some("The symptom is gone, so the lab is about to test the repair".to_owned()),
     }
 }
