@@ -112,7 +112,7 @@ async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
         Experiment::SlotsInUse(nodes) => boxed(|| slots_in_use::run(lab, nodes, &request.stopped)).await,
         Experiment::NoWrites(nodes) => boxed(|| no_writes::run(lab, nodes)).await,
         Experiment::Fault { .. } => unreachable!("the model runs a lesson's own experiments"),
-        Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(lab, nodes)).await,
+        Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(lab, nodes, request.is_interactive)).await,
     }
 }
 

@@ -94,6 +94,7 @@ impl Inspector {
         let mut clock = self.idle_mode.interval_slowing_to(INTERVAL, IDLE_INTERVAL);
         let mut was_empty = false;
         let mut was_locked = true;
+        let mut config_errors = Vec::new();
         // The first tick comes at once, when the server is still busy starting.
         clock.tick().await;
         while !self.out.is_closed() {
@@ -116,7 +117,9 @@ impl Inspector {
                 }
             };
             inspection.login_error = answer_of(self.control.check_login()).await.err();
-            inspection.config_errors = answer_of(self.control.config_errors()).await.unwrap_or_default();
+            // A failed query doesn't mean that the files have been corrected.
+            config_errors = answer_of(self.control.config_errors()).await.unwrap_or(config_errors);
+            inspection.config_errors.clone_from(&config_errors);
 
             let is_empty = inspection == Inspection::default();
             if !(is_empty && was_empty) {

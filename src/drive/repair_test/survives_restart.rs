@@ -16,14 +16,14 @@ const START_AS_BEFORE: &str = "PGPASSFILE=$HOME/.pgpass pg_ctl restart --timeout
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// One node is restarted at a time, so that a failure takes down no other.
-pub(super) async fn run(lab: &Context, nodes: &[NodeName]) -> TestResult {
+pub(super) async fn run(lab: &Context, nodes: &[NodeName], is_interactive: bool) -> TestResult {
     let inputs = lab.shell_activity.input_count();
     for node in nodes {
         require_standby_signal(lab, node).await?;
     }
     for node in nodes {
         wait_for_idle_shells(lab).await?;
-        if lab.shell_activity.input_count() != inputs {
+        if is_interactive && lab.shell_activity.input_count() != inputs {
             let text = format!("{node} wasn't restarted, because you had begun to type");
             return Err(refusal(FailureKind::Inconclusive, text));
         }

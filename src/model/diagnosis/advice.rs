@@ -123,7 +123,7 @@ impl Model<'_> {
 
     /// What to run first on the way to `fix`; None if nothing would work now.
     fn first_valid_step(self, fix: Step) -> Option<Step> {
-        let step = self.prerequisite_of(&fix.command).map_or(fix, Step::new);
+        let step = self.prerequisite_of(&fix.command).unwrap_or(fix);
         if self.has_just_failed(&step.command) {
             return self.first_valid_step(fallback_for(&step.command)?);
         }
@@ -138,7 +138,7 @@ impl Model<'_> {
     }
 
     /// The command that must run before this one can succeed, or be safe.
-    fn prerequisite_of(self, command: &Command) -> Option<Command> {
+    fn prerequisite_of(self, command: &Command) -> Option<Step> {
         let facts = command.facts();
         let node = self.node(facts.names.first()?)?;
         let primary = self.primary_node()?;
@@ -146,18 +146,22 @@ impl Model<'_> {
         if *command == PowerAction::Start.command_for(primary.name.clone())
             && let Some(rival) = self.primary_besides(primary)
         {
-            return Some(PowerAction::Stop.command_for(rival));
+            let consequence = format!(
+                "makes way for {}, which won't have the rows that were written on {rival}",
+                primary.name
+            );
+            return Some(Step::with_warning(PowerAction::Stop.command_for(rival), &consequence));
         }
 
         let is_thaw = facts.effect_on(&node.name) == Some(ProcessEffect::Thaws);
         let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
         if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {
-            return Some(HandoverCommand::Fence(node.name.clone()).into());
+            return Some(Step::new(HandoverCommand::Fence(node.name.clone())));
         }
 
         let source = facts.names.get(1).unwrap_or(&primary.name);
         let needs_link = facts.repoints || facts.is_rejoin();
-        (needs_link && self.has_blocked_link(&node.name, source)).then_some(Command::HEAL)
+        (needs_link && self.has_blocked_link(&node.name, source)).then(|| Step::new(Command::HEAL))
     }
 
     /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.

@@ -124,9 +124,11 @@ impl<'a> Model<'a> {
             return finding.peer.cloned();
         }
 
-        let upstream = self
-            .upstream_of(finding.node)
-            .filter(|_| finding.cause != Cause::Circle);
+        let upstream = if finding.cause == Cause::Circle {
+            None
+        } else {
+            self.upstream_of(finding.node)
+        };
         let mut candidates = upstream.into_iter().chain(self.primary_node());
         let source = candidates.find(|node| node.is_running() && node.name != finding.node.name)?;
         Some(source.name.clone())

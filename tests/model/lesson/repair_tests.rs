@@ -117,6 +117,17 @@ fn after_typing_the_test_waits_for_its_key_or_a_lab_command() {
 }
 
 #[test]
+fn typing_only_delays_a_headless_test() {
+    let mut lab = Lab::of_file(LESSON, false);
+    pass(&mut lab, 1);
+    lab.msg(Msg::ShellTyping);
+    assert!(lab.script().goal.test.last_command_at.is_some());
+
+    pass(&mut lab, 4);
+    assert!(!lab.script().has_open_task());
+}
+
+#[test]
 fn recovered_rows_do_not_count_as_lost() {
     let mut lab = Lab::of_file(LESSON, true);
     finish_experiment(&mut lab, Err(FailureKind::DataLost(3)));

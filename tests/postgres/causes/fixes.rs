@@ -66,6 +66,7 @@ cases! {
 everywhere! { WriterPlan::default();
     stopped_primary_is_not_started_beside_another;
     former_primary_stays_down_if_its_rewind_fails;
+    running_server_keeps_its_files_if_its_stop_fails;
     misspelt_rule_is_not_commented_out;
     standby_avoids_an_abandoned_timeline;
 }
@@ -97,6 +98,18 @@ async fn former_primary_stays_down_if_its_rewind_fails(mut harness: Harness) {
         harness.try_command(&format!("shell {} {script}", line.node)).await.ok();
     }
     harness.command("shell p ! pg_isready").await;
+    harness.close().await;
+}
+
+async fn running_server_keeps_its_files_if_its_stop_fails(mut harness: Harness) {
+    play(&mut harness, run(&["stop p", "failover", "shell p pg_ctl start"])).await;
+    for line in until_fix(&mut harness, "p", "own-history").await.fix {
+        let script = line.script.replace("pg_ctl stop", "false");
+        harness.try_command(&format!("shell {} {script}", line.node)).await.ok();
+    }
+    harness
+        .command("shell p pg_ctl status && test ! -e $PGDATA/standby.signal")
+        .await;
     harness.close().await;
 }
 

@@ -77,10 +77,13 @@ pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Eff
     Vec::new()
 }
 
-/// Makes the test wait until the learner asks for it. A headless run has nobody to ask.
+/// Makes the test wait until the learner asks for it. A headless run has nobody to ask, so it only waits for a pause.
 pub fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
-    if let Some(script) = lab.shared.lesson_mut() {
-        script.goal.test.needs_request = script.is_interactive();
+    let now = lab.shared.now;
+    match lab.shared.lesson_mut() {
+        Some(script) if script.is_interactive() => script.goal.test.needs_request = true,
+        Some(script) => script.goal.test.last_command_at = Some(now),
+        None => {}
     }
     Vec::new()
 }
@@ -172,6 +175,7 @@ impl LessonRunner<'_> {
             acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
             stopped: stopped.map(|node| node.name.clone()).collect(),
             healthy_before: self.script().healthy_before_task.clone(),
+            is_interactive: self.script().is_interactive(),
         };
 
         let run = self.begin_run(self.script().goal.test.passed?);

@@ -116,6 +116,8 @@ pub struct ExperimentRequest {
     pub healthy_before: Vec<NodeName>,
     /// The nodes that aren't running, and will need their slots again.
     pub stopped: Vec<NodeName>,
+    /// Whether a learner can ask for another test, so that this one may give way to their typing.
+    pub is_interactive: bool,
 }
 
 /// What an experiment has found.

@@ -27,7 +27,10 @@ const SET_SLOT: Line = (
 
 /// The old data directory may have the only copy of some rows, so it is kept. It is copied, because on fuse-overlayfs
 /// `mv` can bring back the files of a container's image.
-const SET_DATA_ASIDE: Line = (Own, "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && rm -r $PGDATA/*");
+const SET_DATA_ASIDE: Line = (
+    Own,
+    "! pg_ctl status && cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && rm -r $PGDATA/*",
+);
 
 /// `pg_basebackup` and `pg_rewind` copy their source's configuration files.
 const SAVE_SETTINGS: Line = (Own, "mkdir -p ~/settings && cp $PGDATA/p*.conf ~/settings");

@@ -263,7 +263,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: "slot-missing",
         patterns: &[r#"replication slot "{slot}" does not exist"#],
         explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
-            but pg_basebackup and pg_rewind copy that setting.",
+            but pg_basebackup and pg_rewind copy that setting. The fix makes {node} use a slot of its own.",
         commands: USE_OWN_SLOT,
         remedy: Remedy::Repoint,
         lab_command: FOLLOW,
