@@ -157,7 +157,9 @@ pub async fn follow_without_rewind(op: &Operation, node: &NodeName, source: &Nod
     let histories = HistoryPair::default();
     let stored = read_stored_state(&op.lab, node).await?;
     let run = RejoinRun::new(op, node, source, &histories, stored).await?;
-    run.write_standby_config_files().await?;
+    // Nothing has overwritten its pg_hba.conf, so it keeps that.
+    let files = standby::build_config_files(&op.lab, node, &run.upstream, &run.node_settings)?;
+    op.lab.runtime.write_files(node, &files).await?;
 
     let done = run.start_and_wait_for_streaming().await;
     op.lab.show_node_activity(node, "").await;

@@ -156,6 +156,8 @@ impl Model<'_> {
         match &mut diagnosis.fix[..] {
             [only] if only.script == START_SERVER => diagnosis.fix.clear(),
             [.., last] if last.script == START_SERVER => START_AS_STANDBY.clone_into(&mut last.script),
+            // Whoever has corrected its files will start it next.
+            [] if node.is_down() && diagnosis.remedy != Remedy::Rebuild => {}
             _ => return,
         }
         diagnosis.explanation += &format!(
@@ -193,7 +195,15 @@ impl Model<'_> {
             }
             None => format!("any rows that only {} has", node.name),
         };
-        format!(" The fix discards {discarded}, so its shell commands save a copy first.")
+        let mut text = format!(" The fix discards {discarded}, so its shell commands save a copy first.");
+        if node.is_primary() && !self.archive.is_unused() {
+            text += " It also discards any WAL that this node hasn't archived, so first copy the segments that have a \
+                .ready file in pg_wal/archive_status to the archive.";
+        }
+        if self.patroni.is_none() {
+            text += " `rejoin` saves no copy, and keeps only the settings in postgresql.auto.conf.";
+        }
+        text
     }
 
     fn explain(self, finding: &Finding) -> Diagnosis {
@@ -274,7 +284,8 @@ impl Model<'_> {
             Some(primary) if primary != name && node.is_primary() && self.patroni.is_none() => {
                 let text = format!(
                     "{how} {primary} is the primary now, so simply starting this node would give you \
-                    two primaries. Rewinding it removes its slots."
+                    two primaries. Rewinding it removes its slots. If pg_rewind can't find the WAL that it needs, take a \
+                    new base backup instead, as `rejoin` does."
                 );
                 Diagnosis {
                     fix: self.fill_commands(finding, REWIND, &self.values_of(finding)),

@@ -68,6 +68,8 @@ everywhere! { WriterPlan::default();
     former_primary_stays_down_if_its_rewind_fails;
     running_server_keeps_its_files_if_its_stop_fails;
     misspelt_rule_is_not_commented_out;
+    former_primary_with_a_typo_gets_a_warning;
+    switchover_keeps_the_old_primarys_pg_hba_conf;
     standby_avoids_an_abandoned_timeline;
 }
 
@@ -98,6 +100,7 @@ async fn former_primary_stays_down_if_its_rewind_fails(mut harness: Harness) {
         harness.try_command(&format!("shell {} {script}", line.node)).await.ok();
     }
     harness.command("shell p ! pg_isready").await;
+    harness.command("rejoin p rebuild").await;
     harness.close().await;
 }
 
@@ -117,6 +120,28 @@ async fn misspelt_rule_is_not_commented_out(mut harness: Harness) {
     let typo = "synchronous_standby_names = 'ANY 1 (s1, db-2)'";
     play(&mut harness, append("p", typo, "pg_ctl restart; true")).await;
     assert_eq!(until_cause(&mut harness, "p", "invalid-setting").await.fix, []);
+    harness.close().await;
+}
+
+async fn former_primary_with_a_typo_gets_a_warning(mut harness: Harness) {
+    play(
+        &mut harness,
+        append("p", "archive_command = 'cp", "pg_ctl restart; true"),
+    )
+    .await;
+    until_cause(&mut harness, "p", "settings-syntax").await;
+    harness.command("failover").await;
+    let diagnosis = until_cause(&mut harness, "p", "settings-syntax").await;
+    assert!(diagnosis.explanation.contains("standby.signal"), "{diagnosis:?}");
+    harness.close().await;
+}
+
+async fn switchover_keeps_the_old_primarys_pg_hba_conf(mut harness: Harness) {
+    harness
+        .command("shell p echo 'host lab intruder all reject' >> $PGDATA/pg_hba.conf")
+        .await;
+    harness.command("switchover s1").await;
+    harness.command("shell p grep intruder $PGDATA/pg_hba.conf").await;
     harness.close().await;
 }
 

@@ -33,10 +33,10 @@ const SET_DATA_ASIDE: Line = (
 );
 
 /// `pg_basebackup` and `pg_rewind` copy their source's configuration files.
-const SAVE_SETTINGS: Line = (Own, "mkdir -p ~/settings && cp $PGDATA/p*.conf ~/settings");
+const SAVE_SETTINGS: Line = (Own, "mkdir -p ~/own_conf && cp $PGDATA/p*.conf ~/own_conf");
 const SET_SOURCE_IN_SAVED_SETTINGS: Line = (
     Own,
-    r#"printf '%s\n' "primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" "primary_slot_name = '{own_slot}'" >> ~/settings/postgresql.auto.conf"#,
+    r#"printf '%s\n' "primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" "primary_slot_name = '{own_slot}'" >> ~/own_conf/postgresql.auto.conf"#,
 );
 
 /// The lab's replication role has its password in `~/.pgpass`. Slot synchronization needs a `dbname`.
@@ -58,7 +58,7 @@ pub const REBUILD: &[Line] = &[
     SET_DATA_ASIDE,
     (
         Own,
-        "pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -D $PGDATA -R -c fast && cp ~/settings/* $PGDATA",
+        "pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -D $PGDATA -R -c fast && cp ~/own_conf/* $PGDATA",
     ),
     (Own, START_AS_STANDBY),
 ];
@@ -85,7 +85,7 @@ pub const REWIND: &[Line] = &[
     SET_SOURCE_IN_SAVED_SETTINGS,
     (
         Own,
-        r#"cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && pg_rewind -D $PGDATA -R --source-server "host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres" && cp ~/settings/* $PGDATA"#,
+        r#"cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && pg_rewind -D $PGDATA -R --source-server "host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres" && cp ~/own_conf/* $PGDATA"#,
     ),
     (Own, START_AS_STANDBY),
     (
