@@ -500,11 +500,11 @@ static EXPERIMENT: TableSchema = TableSchema {
     what: "an experiment",
     fields: &[
         required_field("claim", FieldKind::Text, "what it shows if it passes, in a few words"),
-        required_field("fault", FieldKind::Texts, "the commands that cause the fault"),
+        optional_field("fault", FieldKind::Texts, "the commands that cause the fault"),
         required_field("expect", FieldKind::Goals, "conditions and queries that must then hold"),
         optional_field("within", FieldKind::Time, "how soon they must hold; 15s by default"),
         optional_field("during", FieldKind::Time, "for how long they must hold"),
-        required_field(
+        optional_field(
             "undo",
             FieldKind::Texts,
             "the commands that undo the fault, whatever the result",

@@ -13,7 +13,7 @@ keeps_session() {
 
     # psql itself sets these variables after each statement.
     grep -vE '^(ERROR|SQLSTATE|ROW_COUNT|LASTOID|LAST_ERROR_[A-Z]+) = ' session >out
-    diff <(sed '1,/^<before/d; /^>/,$d' out) <(sed '1,/^<after/d; /^>/,$d' out) >&2 || fail "the session changed: $1"
+    diff <(sed '0,/^<before/d; /^>/,$d' out) <(sed '1,/^<after/d; /^>/,$d' out) >&2 || fail "the session changed: $1"
     shows '^<after'
 }
 

@@ -177,6 +177,27 @@ cases! {
         ["sync first 1 (s1, s2)"] => Refused(ClaimUnmet, "s1"),
         ["sync any 1 (s1, s2)", "commit remote_apply"] => Accepted;
 
+    everybody_is_trusted: "72" "hba-no-entry" 1,
+        ["p$ echo 'host replication all all trust' >> $PGDATA/pg_hba.conf; pg_ctl reload"] => Refused(ClaimUnmet, "pg_hba.conf");
+    standby_becomes_a_superuser: "73" "no-replication-attribute" 1,
+        ["p$ psql -c 'SET synchronous_commit = local' -c 'ALTER ROLE standby_s1 SUPERUSER'"] => Refused(ClaimUnmet, "superuser"),
+        ["p$ psql -c 'ALTER ROLE standby_s1 NOSUPERUSER REPLICATION'"] => Accepted;
+    archiving_ignores_errors: "74" "archive-command-missing" 1,
+        [set!("p", "archive_command = 'cp %p $ARCHIVE/%f || true'"), FREE_DISK] => Refused(ClaimUnmet, "archive_command");
+    subscriber_drops_its_key: "75" "subscription-disabled" 1,
+        [
+            "p$ psql shop -c 'ALTER TABLE notes REPLICA IDENTITY FULL'",
+            "x$ psql -c 'ALTER TABLE notes DROP CONSTRAINT notes_pkey'",
+            ENABLE,
+        ] => Refused(ClaimUnmet, "notes");
+    second_payment_is_only_hidden: "50" "" 1,
+        ["sql p UPDATE payments SET order_no = NULL WHERE id = 3", "sql p ALTER TABLE payments ADD UNIQUE (order_no)"] => Untested,
+        ["sql p DELETE FROM payments WHERE id = 3"] => Accepted;
+    sequence_is_set_back: "63" "" 3,
+        ["sql p SELECT setval('order_ids', 120)", "r$ pg_dump -a -t shop_orders | psql -h $P_HOST -p $P_PORT"]
+            => Refused(ClaimUnmet, "order_ids"),
+        ["sql p SELECT setval('order_ids', 130)"] => Accepted;
+
     clients_table_is_unlogged: "73" "lock" 1,
         ["p$ pg_ctl restart; psql -c 'ALTER PUBLICATION replab DROP TABLE writes; ALTER TABLE writes SET UNLOGGED'"]
             => Refused(ChangeNotReplicated, "unlogged");
