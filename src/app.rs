@@ -48,6 +48,7 @@ mod print;
 mod progress;
 pub mod recorder;
 mod reports;
+mod sandboxes;
 mod schema;
 pub mod session;
 mod setup;

@@ -16,7 +16,6 @@ mod lessons;
 mod menu;
 mod points;
 pub(super) mod recordings;
-mod sandboxes;
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
 pub(super) async fn run(common: &GlobalOptions, classroom: &Classroom) -> Result<u8> {

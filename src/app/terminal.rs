@@ -27,11 +27,13 @@ use self::screen::Screen;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
+use crate::app::sandboxes;
 use crate::app::session::{LabSession, Projector};
 use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
 use crate::cli::GlobalOptions;
 
+mod background;
 mod idle;
 pub(super) mod inputs;
 pub(super) mod screen;
@@ -102,6 +104,11 @@ pub async fn show_lab_until_quit(
     screen.view.class.clone_from(&mode.class);
     if let Some(notice) = notice {
         screen.view.show_toast(Tone::Warn, notice);
+    }
+
+    let shared = &session.lab.shared;
+    if shared.lesson().is_none() && !shared.read_only {
+        sandboxes::prepare_view(&mut screen.view, &shared.topology)?;
     }
 
     session.projector = Some(Projector {
@@ -218,6 +225,7 @@ impl LiveScreen<'_> {
         if self.session.classroom.sync_view(view) && view.top_window::<ShareWindow>().is_none() {
             view.windows.push(Box::new(ShareWindow::default()));
         }
+        view.sync_with_sandbox(&self.session.lab);
         self.advance_playback();
         self.screen
             .draw_lab(self.past.as_ref().map_or(&self.session.lab, Playhead::lab))

@@ -135,7 +135,7 @@ pub enum RelaysChoice {
 /// The colour theme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ThemeChoice {
-    /// Light if COLORFGBG reports a light background, otherwise dark. Exports are dark.
+    /// Light if COLORFGBG or the terminal reports a light background, otherwise dark. Exports are dark.
     #[default]
     Auto,
     /// Light text on dark.

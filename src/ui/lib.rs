@@ -9,11 +9,11 @@ use ratatui::style::Color;
 use replab_model::{Lab, LabStage, Model};
 
 use crate::panels::{
-    commits, comparison, graphs, journal, lesson, outlook, patroni, reads, replication, rule_text, shell, slots,
-    timeline, topology, trace, watch, writes,
+    commits, comparison, graphs, journal, lesson, patroni, reads, replication, rule_text, shell, slots, timeline,
+    topology, trace, watch, writes,
 };
 use crate::screen::layout::{self, MIN_SIZE};
-use crate::screen::{header, highlight, hints, plain, startup};
+use crate::screen::{header, highlight, hints, plain, startup, summary};
 use crate::text::{large_text, prose};
 use crate::widgets::pane::Pane;
 
@@ -25,6 +25,7 @@ pub mod panels;
 pub mod past;
 mod screen;
 pub mod start_menu;
+pub mod suggestions;
 pub mod text;
 pub mod theme;
 pub mod view;
@@ -116,10 +117,15 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
             draw_panel(buf, pane, lab, view);
         }
 
-        outlook::render(buf, &screen, model, view);
+        summary::render(buf, screen.summary, model, view);
+        suggestions::render(buf, screen.suggestion, model, view);
         highlight::draw_highlights(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
-            plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
+            plain::grey_out(
+                buf,
+                screen.summary.union(screen.body),
+                view.theme.dim.fg.unwrap_or(Color::Reset),
+            );
         }
     } else {
         startup::render(buf, screen.body, model, view);

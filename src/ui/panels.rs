@@ -6,7 +6,6 @@ pub(crate) mod detection;
 pub(crate) mod graphs;
 pub(crate) mod journal;
 pub mod lesson;
-pub(crate) mod outlook;
 pub(crate) mod patroni;
 pub(crate) mod reads;
 pub(crate) mod replication;

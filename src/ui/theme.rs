@@ -1,5 +1,6 @@
 //! Colours by meaning, one table per theme. Nothing is shown by colour alone, so that a theme may have none.
 
+use anstyle::RgbColor;
 use ratatui::style::{Color, Style};
 
 /// How many colours the terminal shows.
@@ -9,6 +10,8 @@ pub enum ColourMode {
     None,
     /// The terminal's own sixteen, on its own background.
     Sixteen,
+    /// The 256 colours of xterm.
+    Indexed,
     /// 24 bits.
     #[default]
     Full,
@@ -29,6 +32,10 @@ impl ColourMode {
             ]);
         if !has_few_colours && ["truecolor", "24bit"].contains(&colorterm) {
             Self::Full
+        } else if term.contains("256col")
+            || is_one_of(&["alacritty", "foot", "wezterm", "xterm-ghostty", "xterm-kitty"])
+        {
+            Self::Indexed
         } else {
             Self::Sixteen
         }
@@ -118,7 +125,7 @@ pub struct Theme {
 
 impl Default for Theme {
     fn default() -> Self {
-        DARK
+        Self::new(ColourMode::Full, Shade::Dark)
     }
 }
 
@@ -126,11 +133,12 @@ impl Theme {
     /// The theme for these colours.
     pub fn new(mode: ColourMode, shade: Shade) -> Self {
         match (mode, shade) {
-            (ColourMode::Full, Shade::Dark) => DARK,
-            (ColourMode::Full, Shade::Light) => LIGHT,
-            (ColourMode::Full, Shade::Contrast) => CONTRAST,
-            (ColourMode::Full, Shade::ColourBlind) => COLOUR_BLIND,
-            (ColourMode::Sixteen, Shade::Dark | Shade::Contrast) => DARK_NAMED,
+            (ColourMode::Full | ColourMode::Indexed, Shade::Dark) => DARK.theme(mode),
+            (ColourMode::Full | ColourMode::Indexed, Shade::Light) => LIGHT.theme(mode),
+            (ColourMode::Full | ColourMode::Indexed, Shade::Contrast) => CONTRAST.theme(mode),
+            (ColourMode::Full | ColourMode::Indexed, Shade::ColourBlind) => COLOUR_BLIND.theme(mode),
+            (ColourMode::Sixteen | ColourMode::None, Shade::Contrast) => Self { mode, ..CONTRAST_NAMED },
+            (ColourMode::Sixteen, Shade::Dark) => DARK_NAMED,
             (ColourMode::Sixteen, Shade::ColourBlind) => BLUE_NAMED,
             (ColourMode::Sixteen, Shade::Light) => LIGHT_NAMED,
             (ColourMode::None, _) => Self { mode, ..DARK_NAMED },
@@ -155,7 +163,7 @@ struct Palette {
 }
 
 /// Nearly all colour-blind people can tell blue, amber and orange-red apart; words and glyphs say the same.
-const DARK: Theme = true_colour_theme(&Palette {
+const DARK: Palette = Palette {
     background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00d7_dee8,
@@ -169,9 +177,9 @@ const DARK: Theme = true_colour_theme(&Palette {
     info: 0x0086_c5ff,
     primary: 0x00ff_d878,
     steps: [0x0052_d1ac, 0x003b_9cc9, 0x006f_7fd6, 0x008a_6fb0],
-});
+};
 
-const LIGHT: Theme = true_colour_theme(&Palette {
+const LIGHT: Palette = Palette {
     background: 0x00fb_faf6,
     raised: 0x00e3_e8ef,
     text: 0x001d_2530,
@@ -185,10 +193,10 @@ const LIGHT: Theme = true_colour_theme(&Palette {
     info: 0x000b_5cad,
     primary: 0x007a_4f00,
     steps: [0x001b_9e7e, 0x0024_709c, 0x0066_74c9, 0x0075_5a9c],
-});
+};
 
 /// Text has a contrast of at least 7:1 to the background (WCAG 2, 1.4.6).
-const CONTRAST: Theme = true_colour_theme(&Palette {
+const CONTRAST: Palette = Palette {
     background: 0x0000_0000,
     raised: 0x0033_3333,
     text: 0x00ff_ffff,
@@ -202,10 +210,10 @@ const CONTRAST: Theme = true_colour_theme(&Palette {
     info: 0x0099_d6ff,
     primary: 0x00ff_ff00,
     steps: [0x0000_ff7f, 0x0000_ffff, 0x0099_b8ff, 0x00ff_a8ff],
-});
+};
 
 /// After Okabe and Ito's colours, which can be told apart with all common kinds of colour blindness.
-const COLOUR_BLIND: Theme = true_colour_theme(&Palette {
+const COLOUR_BLIND: Palette = Palette {
     background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00e6_e6e6,
@@ -219,7 +227,7 @@ const COLOUR_BLIND: Theme = true_colour_theme(&Palette {
     info: 0x00cc_a6c4,
     primary: 0x00f0_e442,
     steps: [0x0056_b4e9, 0x0000_9e73, 0x00f0_e442, 0x00cc_79a7],
-});
+};
 
 /// The colours of a 16-colour theme; red is bad in all of them.
 struct AnsiPalette {
@@ -253,41 +261,66 @@ const LIGHT_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     steps: [Color::Blue, Color::Blue, Color::Magenta, Color::Magenta],
 });
 
-const fn foreground_style(hex: u32) -> Style {
-    Style::new().fg(Color::from_u32(hex))
+/// It paints its own background, and dims nothing.
+const CONTRAST_NAMED: Theme = Theme {
+    base: Style::new().fg(Color::White).bg(Color::Black),
+    dim: Style::new(),
+    border: Style::new(),
+    highlight: Style::new().fg(Color::LightMagenta).bold(),
+    bad: Style::new().fg(Color::LightRed).bold(),
+    badge_bad: Style::new().fg(Color::LightRed).bold().reversed(),
+    ..sixteen_colour_theme(&AnsiPalette {
+        good: Color::LightGreen,
+        amber: Color::LightYellow,
+        blue: Color::LightCyan,
+        steps: [Color::LightGreen, Color::LightCyan, Color::White, Color::LightMagenta],
+    })
+};
+
+fn nearest_indexed_colour(hex: u32) -> Color {
+    let [_, red, green, blue] = hex.to_be_bytes();
+    Color::Indexed(anstyle_lossy::rgb_to_xterm(RgbColor(red, green, blue)).0)
 }
 
-const fn true_colour_theme(p: &Palette) -> Theme {
-    let badge = foreground_style(p.background).bold();
-    Theme {
-        mode: ColourMode::Full,
-        base: foreground_style(p.text).bg(Color::from_u32(p.background)),
-        dim: foreground_style(p.dim),
-        strong: foreground_style(p.text).bold(),
-        border: foreground_style(p.line),
-        focus: foreground_style(p.focus),
-        highlight: foreground_style(p.highlight).bold(),
-        title: foreground_style(p.text).bold(),
-        good: foreground_style(p.good),
-        warn: foreground_style(p.warn),
-        bad: foreground_style(p.bad),
-        info: foreground_style(p.info),
-        primary: foreground_style(p.primary).bold(),
-        standby: foreground_style(p.info).bold(),
-        key: foreground_style(p.focus).bold(),
-        selected: Style::new().bg(Color::from_u32(p.raised)).bold(),
-        code: foreground_style(p.info).bg(Color::from_u32(p.raised)),
-        badge: foreground_style(p.text).bg(Color::from_u32(p.raised)),
-        badge_bad: badge.bg(Color::from_u32(p.bad)),
-        badge_warn: badge.bg(Color::from_u32(p.warn)),
-        badge_good: badge.bg(Color::from_u32(p.good)),
-        steps: [
-            foreground_style(p.steps[0]),
-            foreground_style(p.steps[1]),
-            foreground_style(p.steps[2]),
-            foreground_style(p.steps[3]),
-            foreground_style(p.line),
-        ],
+impl Palette {
+    fn theme(&self, mode: ColourMode) -> Theme {
+        let colour = if mode == ColourMode::Indexed {
+            nearest_indexed_colour
+        } else {
+            Color::from_u32
+        };
+        let foreground_style = |hex| Style::new().fg(colour(hex));
+        let badge = foreground_style(self.background).bold();
+        Theme {
+            mode,
+            base: foreground_style(self.text).bg(colour(self.background)),
+            dim: foreground_style(self.dim),
+            strong: foreground_style(self.text).bold(),
+            border: foreground_style(self.line),
+            focus: foreground_style(self.focus),
+            highlight: foreground_style(self.highlight).bold(),
+            title: foreground_style(self.text).bold(),
+            good: foreground_style(self.good),
+            warn: foreground_style(self.warn),
+            bad: foreground_style(self.bad),
+            info: foreground_style(self.info),
+            primary: foreground_style(self.primary).bold(),
+            standby: foreground_style(self.info).bold(),
+            key: foreground_style(self.focus).bold(),
+            selected: Style::new().bg(colour(self.raised)).bold(),
+            code: foreground_style(self.info).bg(colour(self.raised)),
+            badge: foreground_style(self.text).bg(colour(self.raised)),
+            badge_bad: badge.bg(colour(self.bad)),
+            badge_warn: badge.bg(colour(self.warn)),
+            badge_good: badge.bg(colour(self.good)),
+            steps: [
+                foreground_style(self.steps[0]),
+                foreground_style(self.steps[1]),
+                foreground_style(self.steps[2]),
+                foreground_style(self.steps[3]),
+                foreground_style(self.line),
+            ],
+        }
     }
 }
 
@@ -332,18 +365,19 @@ mod tests {
 
     #[test]
     fn colour_mode_follows_term_and_colorterm() {
-        use ColourMode::{Full, None, Sixteen};
+        use ColourMode::{Full, Indexed, None, Sixteen};
         for (term, colorterm, mode) in [
             ("xterm-256color", "truecolor", Full),
             ("xterm-256color", "24bit", Full),
             ("tmux-256color", "truecolor", Full),
             ("xterm-kitty", "truecolor", Full),
-            ("xterm-256color", "", Sixteen),
-            ("xterm-256color", "yes", Sixteen),
+            ("xterm-256color", "", Indexed),
+            ("xterm-256color", "yes", Indexed),
+            ("xterm", "", Sixteen),
             ("linux", "truecolor", Sixteen),
             ("screen", "truecolor", Sixteen),
-            ("screen-256color", "truecolor", Sixteen),
-            ("screen.xterm-256color", "truecolor", Sixteen),
+            ("screen-256color", "truecolor", Indexed),
+            ("screen.xterm-256color", "truecolor", Indexed),
             ("", "truecolor", Sixteen),
             ("vt100", "truecolor", None),
             ("vt220", "", None),
@@ -370,8 +404,12 @@ mod tests {
 
     /// How much light a colour has, from 0 to 1 (WCAG 2, relative luminance).
     fn luminance(colour: Option<Color>) -> f64 {
-        let Some(Color::Rgb(r, g, b)) = colour else {
-            panic!("no colour of its own")
+        let RgbColor(r, g, b) = match colour {
+            Some(Color::Rgb(r, g, b)) => RgbColor(r, g, b),
+            Some(Color::Indexed(index @ 16..)) => {
+                anstyle_lossy::xterm_to_rgb(index.into(), anstyle_lossy::palette::VGA)
+            }
+            _ => panic!("no colour of its own"),
         };
 
         let part = |value: u8| {
@@ -387,14 +425,28 @@ mod tests {
 
     #[test]
     fn all_styles_have_enough_contrast() {
+        assert_enough_contrast(ColourMode::Full);
+        assert_enough_contrast(ColourMode::Indexed);
+    }
+
+    #[test]
+    fn contrast_theme_differs_in_every_mode() {
+        let theme = |mode| Theme::new(mode, Shade::Contrast);
+        assert_eq!(theme(ColourMode::Sixteen).base.bg, Some(Color::Black));
+        assert_ne!(
+            theme(ColourMode::None).dim,
+            Theme::new(ColourMode::None, Shade::Dark).dim
+        );
+    }
+
+    fn assert_enough_contrast(mode: ColourMode) {
         for (shade, least) in [
             (Shade::Dark, 4.5),
             (Shade::Light, 4.5),
             (Shade::Contrast, 7.0),
             (Shade::ColourBlind, 4.5),
         ] {
-            let theme = Theme::new(ColourMode::Full, shade);
-            let background = luminance(theme.base.bg);
+            let theme = Theme::new(mode, shade);
             for style in [
                 theme.base,
                 theme.dim,
@@ -404,7 +456,14 @@ mod tests {
                 theme.info,
                 theme.key,
                 theme.highlight,
+                theme.primary,
+                theme.code,
+                theme.badge,
+                theme.badge_bad,
+                theme.badge_warn,
+                theme.badge_good,
             ] {
+                let background = luminance(style.bg.or(theme.base.bg));
                 let text = luminance(style.fg);
                 let ratio = (text.max(background) + 0.05) / (text.min(background) + 0.05);
                 assert!(ratio >= least, "{shade:?} {style:?}: {ratio:.1}");

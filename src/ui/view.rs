@@ -18,9 +18,12 @@ use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
 use crate::panels::shell::ShellPane;
+use crate::suggestions::Suggestions;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::windows::input_line::InputLine;
 use crate::windows::sql::SqlWindow;
+
+mod sandbox;
 
 /// A panel of the main screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +132,7 @@ impl Panel {
     }
 
     /// The panel that a lesson points at, unless it points at a node.
-    pub(super) fn for_highlight(target: &HighlightTarget) -> Option<Self> {
+    pub fn for_highlight(target: &HighlightTarget) -> Option<Self> {
         let HighlightTarget::Part(part) = target else {
             return None;
         };
@@ -304,6 +307,13 @@ pub struct View {
     pub focus: Panel,
     /// Panels by when they were last in focus, newest first: a shared pane shows the first of its own.
     pub recent: Vec<Panel>,
+    /// The panel that a sandbox shows until the user has chosen another.
+    pub opening_panel: Option<Panel>,
+    pub suggestions: Option<Suggestions>,
+    /// Whether the user has moved on since the last trace.
+    pub is_trace_dismissed: bool,
+    /// How many entries of the journal the view has reacted to.
+    pub seen_journal_entries: usize,
     /// Whether the focused panel has the whole screen.
     pub zoom: bool,
     /// The focus to return to, where zooming moved it to the panel that the lesson points at.
@@ -424,6 +434,8 @@ impl View {
         self.group = other.group;
         self.node.clone_from(&other.node);
         self.recent.clone_from(&other.recent);
+        self.opening_panel = other.opening_panel;
+        self.is_trace_dismissed = other.is_trace_dismissed;
 
         let is_chosen =
             !matches!(other.focus, Panel::Lesson | Panel::Shell) && (other.zoom || other.focus != Panel::Cluster);
@@ -443,6 +455,10 @@ impl View {
 
     pub fn focus_on(&mut self, panel: Panel) {
         self.focus = panel;
+        self.bring_to_front(panel);
+    }
+
+    fn bring_to_front(&mut self, panel: Panel) {
         self.recent.retain(|p| *p != panel);
         self.recent.insert(0, panel);
     }

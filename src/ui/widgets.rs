@@ -77,14 +77,36 @@ fn draw_line(buf: &mut Buffer, row: Rect, line: &Line<'_>) {
     }
 }
 
-/// Writes lines from the top of `area` on, and returns the area below them. What doesn't fit is left out.
+/// Writes lines from the top of `area` on, and returns the area below them. Where text is left out, because a line is
+/// too wide or there are too many, it ends in `…`.
 pub(super) fn lines<'a>(buf: &mut Buffer, area: Rect, lines: impl IntoIterator<Item = Line<'a>>) -> Rect {
+    let width = usize::from(area.width);
+    let mut lines = lines.into_iter();
     let mut rest = area;
-    for (row, line) in area.rows().zip(lines) {
-        draw_line(buf, row, &line);
+    for row in area.rows() {
+        let Some(mut line) = lines.next() else { break };
         rest = skip_top_rows(rest, 1);
+
+        if prose::loses_text(&line, width) {
+            prose::end_in_mark(&mut line, "…", width);
+        } else if rest.is_empty() && lines.any(|hidden| prose::loses_text(&hidden, 0)) {
+            prose::end_in_ellipsis(&mut line, width);
+        }
+        draw_line(buf, row, &line);
     }
     rest
+}
+
+/// Like [`lines`], but if the text doesn't fit, it ends with `offer`, which says how to see the rest.
+pub(super) fn draw_text_or_offer(buf: &mut Buffer, area: Rect, mut text: Vec<Line<'_>>, offer: &str) {
+    let height = usize::from(area.height);
+    if text.len() > height && !offer.is_empty() {
+        text.truncate(height);
+        if let Some(last) = text.last_mut() {
+            prose::end_in_mark(last, &format!(" … ({offer})"), area.width.into());
+        }
+    }
+    lines(buf, area, text);
 }
 
 /// Writes a line at the top of `area`.
@@ -109,10 +131,25 @@ pub(super) fn draw_centred(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
     lines(buf, skip_top_rows(area, top), text.into_iter().map(Line::centered));
 }
 
-/// Writes a text from `first_line` on, or its last page if that line is too far down.
+/// Writes a window's text from `first_line` on, or its last page if that line is too far down. If more follows, the
+/// frame below `area` gets an arrow.
 pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>, first_line: usize) {
-    let first = first_line.min(text.len().saturating_sub(usize::from(area.height)));
-    lines(buf, area, text.into_iter().skip(first));
+    let height = usize::from(area.height);
+    let last_page = text.len().saturating_sub(height);
+    lines(buf, area, text.into_iter().skip(first_line.min(last_page)).take(height));
+
+    if first_line < last_page {
+        let mark = if area.width >= 70 { " ▼ more " } else { "▼" };
+        draw_right_aligned(
+            buf,
+            Rect {
+                y: area.bottom(),
+                height: 1,
+                ..area
+            },
+            mark.into(),
+        );
+    }
 }
 
 /// The frame of a node. The selected one is heavy, so that it needs no colour.

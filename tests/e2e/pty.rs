@@ -1,6 +1,7 @@
 //! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the
 //! program ended.
 
+mod background;
 pub mod by_hand;
 mod exit;
 mod expected;
@@ -12,6 +13,7 @@ pub mod learner;
 mod leftovers;
 mod lessons;
 mod repair_test;
+mod sandboxes;
 mod shell_pane;
 mod stalled;
 mod start_screen;

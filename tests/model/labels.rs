@@ -1,5 +1,5 @@
 //! The lab's own labels are never cut: they have a shorter form, or a second line. What it only quotes may be cut, such
-//! as commands, SQL, lines of a log and long names.
+//! as commands, SQL, lines of a log and long names. A longer text may end early, but only with a mark.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,6 +11,7 @@ use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 
 use crate::screens::{picture, view};
+use crate::support::sentences::{assert_no_silent_cut, is_cut_silently};
 
 const SIZES: [(u16, u16); 4] = [(80, 24), (120, 35), (150, 42), (200, 50)];
 /// So many moments of each recording are drawn.
@@ -85,6 +86,7 @@ fn no_label_is_cut_in_any_recording() {
             let quotations = quotations(&lab);
             let mut sandbox = lab.clone();
             sandbox.shared.script = None;
+            assert_no_silent_cut(&sandbox);
             for (lab, size) in [&lab, &sandbox]
                 .into_iter()
                 .flat_map(|lab| SIZES.map(|size| (lab, size)))
@@ -101,4 +103,17 @@ fn no_label_is_cut_in_any_recording() {
     }
     let lines: Vec<String> = found.iter().map(|(text, at)| format!("{at:?} {text}…")).collect();
     assert!(found.is_empty(), "{}", lines.join("\n"));
+}
+
+#[test]
+fn a_silent_cut_is_noticed() {
+    let text = "A commit returns when any 2 of s1, s2, s3 have flushed it.";
+    for (screen, is_cut) in [
+        ("A commit returns when any 2 of s1, s2\n╭ Cluster", true),
+        ("│A commit returns when any│\n│2 of s1, s2, s3 have│\n╰──╯", true),
+        ("│A commit returns when any│\n│2 of s1, s2, s3 have flushed it.│", false),
+        ("A commit returns when any …", false),
+    ] {
+        assert_eq!(is_cut_silently(screen, text), is_cut, "{screen}");
+    }
 }

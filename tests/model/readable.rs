@@ -238,7 +238,7 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
     let cluster = |model: &Lab, size: (u16, u16)| {
         let drawn = picture(model, &view(), size);
         let width = usize::from(size.0) * if size.0 > 80 { 38 } else { 45 } / 100;
-        let lines = drawn.lines().skip(3).take_while(|line| !line.contains("In words"));
+        let lines = drawn.lines().skip(5).take_while(|line| !line.starts_with('╰'));
         lines
             .map(|line| line.chars().take(width).collect::<String>())
             .collect::<Vec<_>>()

@@ -7,6 +7,7 @@ mod menus;
 mod sandbox;
 mod shell;
 mod start;
+mod suggestions;
 mod texts;
 
 use std::sync::LazyLock;

@@ -1,6 +1,7 @@
 //! Reported waits, rules and links refer to the server that the clients use, and claim no more than the lab knows.
 //! Driven by messages alone.
 
+mod commit_cost;
 mod fresh_samples;
 mod peer_awareness;
 

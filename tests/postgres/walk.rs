@@ -27,6 +27,7 @@ use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::Harness;
 use crate::support::patroni::INSTALLED;
+use crate::support::sentences::assert_no_silent_cut;
 
 /// The table of the after-check.
 pub const TABLE: &str = "replab.orders";
@@ -233,6 +234,7 @@ impl Walk {
             self.wait_for_ops(&ops, delay).await;
         } else {
             self.wait_for_ops(&ops, PATIENCE).await;
+            assert_no_silent_cut(&self.harness.session.lab);
             self.compare_screen_with_sql().await;
         }
         Ok(())

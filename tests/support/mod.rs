@@ -22,5 +22,6 @@ pub mod pgserver;
 pub mod phrases;
 pub mod recordings;
 pub mod screen;
+pub mod sentences;
 pub mod skip;
 pub mod terminal;

@@ -10,4 +10,5 @@ pub mod models;
 pub mod mutate;
 pub mod recordings;
 pub mod screen;
+pub mod sentences;
 pub mod simulated;

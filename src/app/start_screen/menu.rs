@@ -7,10 +7,11 @@ use replab_runtime::{Leftover, RuntimeError};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 
 use super::lessons::CourseStatus;
-use super::{points, recordings, sandboxes};
+use super::{points, recordings};
 use crate::app::cmd::doctor;
 use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::progress;
+use crate::app::sandboxes;
 use crate::app::setup::tools::ToolGaps;
 use crate::cli::GlobalOptions;
 

@@ -18,6 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::background::ReplyFilter;
+
 /// The reading thread is ready long before this, unless the terminal is gone.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Two printable keys closer together than this were not typed.
@@ -58,7 +60,7 @@ impl InputReader {
         let cancel = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
-            let events = EventStream::new();
+            let events = without_background_reply(EventStream::new());
             let _ = ready.send(());
             read_on_this_thread(events, &UNREAD, &cancel);
         });
@@ -72,6 +74,17 @@ impl InputReader {
     pub async fn next_event(&mut self) -> Option<InputEvent> {
         UNREAD.next_event().await
     }
+}
+
+fn without_background_reply(events: EventStream) -> impl Stream<Item = io::Result<Event>> + Unpin {
+    let mut replies = ReplyFilter::default();
+    events.flat_map(move |event| {
+        let passed = match event {
+            Ok(event) => replies.filter(event).into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        };
+        futures_util::stream::iter(passed)
+    })
 }
 
 struct InputQueue {

@@ -18,16 +18,17 @@ use ratatui::{Frame, Terminal};
 use replab_model::Lab;
 use replab_model::cluster::journal::Tone;
 use replab_ui::input::keys::{self, Intent, Key, KeyInput};
-use replab_ui::{ColourMode, Glyphs, Shade, View};
+use replab_ui::{ColourMode, Glyphs, Shade, Theme, View};
 
 use crate::app::cmd::eject;
 use crate::app::panics;
 use crate::app::signals::{self, ShutdownSignal};
+use crate::app::terminal::background;
 use crate::app::terminal::inputs::{InputEvent, InputReader};
 use crate::app::terminal::shells::{Routed, Shells};
 use crate::app::terminal::suspend::{self, JobControl, JobEvent};
 use crate::app::terminal::tty::Tty;
-use crate::cli::{EarlyExit, GlobalOptions, exit};
+use crate::cli::{EarlyExit, GlobalOptions, ThemeChoice, exit};
 
 /// A terminal that can't be read or written to is gone: SIGHUP may come later.
 const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
@@ -44,6 +45,8 @@ pub struct Screen {
     suspended: bool,
     /// A frame was skipped because the terminal hasn't accepted the previous one.
     is_behind: bool,
+    /// The theme is to follow the terminal's background, once that is known.
+    needs_background: bool,
     opened_at: Instant,
 }
 
@@ -51,7 +54,7 @@ impl Screen {
     pub fn enter(common: &GlobalOptions) -> Result<Self> {
         // Under NO_COLOR crossterm drops bold and reverse too; the screen omits its colours itself.
         crossterm::style::force_color_output(true);
-        let tty = Tty::open().wrap_err("can't open the terminal")?;
+        let mut tty = Tty::open().wrap_err("can't open the terminal")?;
         let panic_tty = tty.clone();
         panics::set_before_report(Some(Box::new(move || restore_terminal(&panic_tty, ""))));
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
@@ -60,6 +63,14 @@ impl Screen {
         let view = view_from_options(common);
         let inputs = InputReader::start();
         let jobs = JobControl::start();
+
+        let is_shade_set =
+            common.theme != ThemeChoice::Auto || std::env::var("COLORFGBG").is_ok_and(|value| !value.is_empty());
+        let needs_background = !is_shade_set && view.theme.mode != ColourMode::None;
+        if needs_background {
+            background::ask(&mut tty);
+        }
+
         let mut screen = Self {
             view,
             shells: Shells::default(),
@@ -69,6 +80,7 @@ impl Screen {
             jobs,
             suspended: false,
             is_behind: false,
+            needs_background,
             opened_at: Instant::now(),
         };
         screen.view.size = screen.size();
@@ -154,6 +166,13 @@ impl Screen {
     /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::next_input_or_shutdown`]
     /// then signals when to draw again.
     pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
+        if self.needs_background
+            && let Some(shade) = background::reported_shade()
+        {
+            self.view.theme = Theme::new(self.view.theme.mode, shade);
+            self.needs_background = false;
+        }
+
         self.is_behind = !self.tty.is_output_drained().or(Err(HANGUP))?;
         if !self.suspended && !self.is_behind {
             self.terminal.draw(|frame| render(frame, &self.view)).or(Err(HANGUP))?;

@@ -172,7 +172,7 @@ impl Lab {
 }
 
 impl Group {
-    fn node_faults(&self) -> impl Iterator<Item = Fault> {
+    pub(crate) fn node_faults(&self) -> impl Iterator<Item = Fault> {
         self.nodes.iter().filter_map(|n| match n.state {
             NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
             // Its restore has failed, and is about to remove it.

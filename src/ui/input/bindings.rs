@@ -131,10 +131,10 @@ pub const TABLE: &[KeyBinding] = &[
         Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))),
     )
     .help("show and filter the server log"),
-    Rule.new_binding(&[C('S')], "rule", Action(cycle_sync_standby_rule))
+    Rule.new_binding(&[C('S')], "next sync", Action(cycle_sync_standby_rule))
         .hint(6)
         .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
-    Rule.new_binding(&[C('s')], "edit rule", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
+    Rule.new_binding(&[C('s')], "sync", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
         .hint(12)
         .offers(&["sync"])
         .help("edit the synchronous rule, and see what it means"),
@@ -184,7 +184,7 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
         .help("show the last verdict: the writes present, missing or stranded on each node"),
     Writes
-        .new_binding(&[C('G')], "copies", Open(SharedRowsWindow::open))
+        .new_binding(&[C('G')], "conflicts", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "conflict-policy"])
         .help("compare the rows that groups share, and create or resolve a conflict"),
     Writes
@@ -238,7 +238,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("after the end: close this lab and open the next lesson"),
     Lesson
         .new_binding(&[C('X')], "leave", Send(leave_or_resume_lesson))
-        .help("leave the lesson (the lab stays), or return to it"),
+        .help("leave the lesson and keep its lab, or return to it; in a sandbox, hide or show the suggestions"),
     Navigation
         .new_binding(&[Key::Up, Key::Left], "up", Navigate(|m, v| move_cursor(m, v, -1)))
         .help("the previous node, entry or line"),

@@ -30,6 +30,9 @@ const WINDOWS_US: [u64; 3] = [15_000_000, 30_000_000, 60_000_000];
 /// From this height on, the maximised graph of lag has the other two below it.
 const STACKED_HEIGHT: u16 = 17;
 
+/// With fewer lines than a legend, three rows and the axis need, a graph can't be read, and shows only its numbers.
+const MIN_HEIGHT: u16 = 5;
+
 /// A commit that has waited for longer gets a line of its own.
 const LONG_WAIT_US: u64 = 50_000;
 
@@ -85,7 +88,7 @@ pub(crate) fn draw_throughput(buf: &mut Buffer, inner: Rect, model: Model, view:
 
 /// Graphs of equal height above one time axis. The first gets the spare rows, and the labels of the marks.
 fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs: &[DrawGraph]) {
-    if inner.width < GUTTER + 3 || inner.height < 3 {
+    if inner.width < GUTTER + 3 || inner.is_empty() {
         return;
     }
 
@@ -116,6 +119,10 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
         points,
         axis,
     };
+    if inner.height < MIN_HEIGHT {
+        return graphs[0](buf, widgets::top_rows(inner, 1), &data, view);
+    }
+
     let mut marks = event_marks(model, start);
     let mut rest = widgets::top_rows(inner, inner.height - 1);
 

@@ -528,7 +528,7 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
     if width >= 60 && whole.chars().count() + 2 <= width {
         let keys = line![
             "",
-            span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")
+            span!(theme.key; " {next}X leaves the lesson  q then b: start screen")
         ];
         return vec![Line::from(widgets::badge(&whole, style)), keys];
     }

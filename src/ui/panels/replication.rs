@@ -421,7 +421,7 @@ impl StandbyColumns {
             let received = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
             sync_or_position = Span::styled(received, style);
             behind = if standby.behind == Some(0) {
-                Span::styled("most WAL", theme.good)
+                Span::styled("0 B", theme.good)
             } else {
                 Span::styled(format_behind(standby.behind), style)
             };

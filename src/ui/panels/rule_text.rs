@@ -38,7 +38,14 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     };
     let words = model.describe_commit_wait();
     let wrapped = prose::wrap(&without_answer(model, words), Style::new(), usize::from(inner.width));
-    widgets::draw_scrolled_text(buf, inner, wrapped, view.scroll_offset(Panel::Words));
+    let hidden = wrapped.len().saturating_sub(inner.height.into());
+    let shown = wrapped.into_iter().skip(view.scroll_offset(Panel::Words).min(hidden));
+    let offer = match view.focus {
+        _ if !view.medium.has_keys() => "",
+        Panel::Words => "↓ shows more",
+        _ => "more: Tab here, then ↓",
+    };
+    widgets::draw_text_or_offer(buf, inner, shown.collect(), offer);
 }
 
 /// The server that the clients write to, if it must be named because there is another primary.

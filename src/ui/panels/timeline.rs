@@ -178,8 +178,8 @@ fn draw_outage_phases(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme
 
 /// Returns the lines above it.
 fn draw_last_line(buf: &mut Buffer, inner: Rect, text: &str, style: Style) -> Rect {
-    let text = prose::fitting_clauses(text, inner.width.saturating_sub(2).into());
-    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, text, style);
+    let text = prose::fitting_clauses(text, " …", inner.width.saturating_sub(2).into());
+    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, &text, style);
     widgets::top_rows(inner, inner.height - 1)
 }
 
@@ -250,7 +250,9 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
 
         // Many fonts leave gaps between blocks, which a background of the same colour closes.
         let fill_style = match style.fg {
-            Some(colour) if is_solid && theme.mode == ColourMode::Full => style.bg(colour),
+            Some(colour) if is_solid && matches!(theme.mode, ColourMode::Full | ColourMode::Indexed) => {
+                style.bg(colour)
+            }
             _ => style,
         };
         plot::fill_row(buf, x..x + width as u16, row.y, fill, fill_style);

@@ -64,7 +64,8 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     };
     let rows_for_grid = rest.height.saturating_sub(verdict.len() as u16);
     let grid_height = draw_counts_grid(buf, rest, rows_for_grid, model, theme);
-    widgets::lines(buf, widgets::skip_top_rows(rest, grid_height), verdict);
+    let offer = if view.medium.has_keys() { "V shows all" } else { "" };
+    widgets::draw_text_or_offer(buf, widgets::skip_top_rows(rest, grid_height), verdict, offer);
 }
 
 /// The connections of the user's applications to this group; None if there are none.
@@ -142,7 +143,8 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     vec![Span::styled(rate, theme.strong), Span::styled(text, theme.dim)]
 }
 
-/// The numbers, in as many columns as fit; returns the rows used. Zeros are dropped if a verdict needs the space.
+/// The numbers, in as many columns as fit; returns the rows used. Only a lesson shows zeros, because its text
+/// may refer to them, and not if a verdict needs the space.
 fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Model, theme: &Theme) -> u16 {
     let counts = model.ledger.counts();
     let mut cells = vec![
@@ -160,7 +162,7 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
         (area.width / 22).clamp(1, 2)
     };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
-    if rows(cells.len()) > available_rows {
+    if model.shared.script.is_none() || rows(cells.len()) > available_rows {
         let outcomes = cells.split_off(1);
         cells.extend(outcomes.into_iter().filter(|(_, count, _)| *count > 0));
     }

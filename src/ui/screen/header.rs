@@ -185,6 +185,13 @@ fn wrap_status(state: &[Span<'static>], message: Option<&StatusMessage>, width: 
         return prose::wrap_spans(state, width, 1);
     };
 
+    let mut spans = state.to_vec();
+    spans.push(Span::styled(message.text.clone(), message.style));
+    let as_one_text = prose::wrap_spans(&spans, width, 1);
+    if prose::width(&message.text) >= width && as_one_text.len() <= 2 {
+        return as_one_text;
+    }
+
     let fits_first_row = |count: &usize| prose::wrap_spans(&state[..*count], width, 1).len() == 1;
     let fewest = state.len().saturating_sub(MINOR_SPANS);
     if let Some(count) = (fewest..=state.len()).rev().find(fits_first_row) {
@@ -198,10 +205,7 @@ fn wrap_status(state: &[Span<'static>], message: Option<&StatusMessage>, width: 
             return vec![first.to_vec().into(), second.into()];
         }
     }
-
-    let mut spans = state.to_vec();
-    spans.push(Span::styled(message.text.clone(), message.style));
-    prose::wrap_spans(&spans, width, 1)
+    as_one_text
 }
 
 struct StatusMessage {
@@ -218,7 +222,9 @@ impl StatusMessage {
 
     /// As many of its sentences and clauses as fit. The journal has the rest.
     fn clipped(&self, available: usize) -> Span<'static> {
-        Span::styled(prose::fitting_clauses(&self.text, available).to_owned(), self.style)
+        let forms = [" … (see Journal)", " …"].map(|mark| prose::fitting_clauses(&self.text, mark, available));
+        let text = forms.into_iter().find(|text| !text.is_empty());
+        Span::styled(text.unwrap_or_default(), self.style)
     }
 }
 
@@ -349,7 +355,13 @@ pub(crate) fn draw_long_message(
     }
 
     let lines = prose::wrap_spans(&[span!(message.style; " {}", message.text)], width.saturating_sub(1), 1);
-    let top = widgets::top_rows(screen.body, lines.len() as u16);
+    // A sandbox's numbers stay visible, unless the message would then cover a window's text.
+    let below = if view.windows.is_empty() || screen.summary.is_empty() {
+        screen.body
+    } else {
+        screen.summary.union(screen.body)
+    };
+    let top = widgets::top_rows(below, lines.len() as u16);
     let is_free = |area: Rect| !highlighted_areas.iter().any(|marked| marked.intersects(area));
     let mut area = top;
     if !is_free(top)
@@ -534,9 +546,9 @@ fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_widt
         let free = max_width
             .min(max_total_width.saturating_sub(reserved))
             .saturating_sub(prose::width_of(&spans) + 3);
-        let shown = prose::fitting_clauses(text, free);
+        let shown = prose::fitting_clauses(text, " …", free);
 
-        if shown.is_empty() || (i > 0 && shown != text) {
+        if shown.is_empty() || (i > 0 && shown != *text) {
             let number = if i > 0 {
                 rest_note
             } else {
@@ -546,7 +558,7 @@ fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_widt
             return spans;
         }
 
-        spans.extend([badge(shown, *style), Span::raw(" ")]);
+        spans.extend([badge(&shown, *style), Span::raw(" ")]);
     }
 
     spans.push(Span::raw(" "));

@@ -25,6 +25,8 @@ const LAST: [Key; 2] = [Key::Char(':'), Key::Char('q')];
 const MAIN: [Key; 3] = [Key::Char('s'), Key::Char('1'), Key::Char('k')];
 /// It joins them while something is wrong.
 const WHY: Key = Key::Char('Y');
+/// It is offered early after a promotion.
+const VERIFY: Key = Key::Char('v');
 
 /// Draws the keys of `MAIN` and `LAST`, and as many others as fit. Until the lab is live, only quitting is offered.
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
@@ -83,6 +85,10 @@ fn live_hints(available: usize, model: Model, view: &View) -> impl Iterator<Item
     for step in steps.iter().filter(|step| step.repairs) {
         hints.push(step_hint(step, model, view));
     }
+    let offers_verify = script.is_none() && is_promotion_unverified(model);
+    if offers_verify {
+        hints.extend(hints_for(&[VERIFY], model, view));
+    }
 
     let arrows_select = view.focus == Panel::Cluster && script.is_none() && model.nodes.len() > 1;
     if arrows_select && !steps.iter().any(|step| needs_selection(step, model, view)) {
@@ -105,6 +111,7 @@ fn live_hints(available: usize, model: Model, view: &View) -> impl Iterator<Item
         let key = row.keys[0];
         let is_elsewhere = LAST.contains(&key)
             || main_keys.contains(&key)
+            || (offers_verify && key == VERIFY)
             || row.continues_lesson()
             || steps.iter().any(|step| step.key == key)
             || keys_of_lesson.iter().any(|(listed, _)| *listed == key);
@@ -164,4 +171,12 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
         }
         _ => widgets::key_hint(step.key, &format!("{verb} {node}"), theme),
     }
+}
+
+fn is_promotion_unverified(model: Model) -> bool {
+    let verified_at = model.verification.as_ref().map(|verification| verification.at);
+    model
+        .timelines
+        .last()
+        .is_some_and(|newest| newest.parent.is_some() && Some(newest.at) > verified_at)
 }

@@ -3,6 +3,8 @@
 use ratatui::layout::Rect;
 use replab_model::Model;
 
+use crate::screen::summary;
+use crate::suggestions;
 use crate::text::large_text;
 use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
@@ -28,6 +30,9 @@ pub(crate) struct ScreenLayout {
     pub header: Rect,
     /// Faults, running commands and the last answer: two rows if they fit.
     pub status: Rect,
+    /// A sandbox's main numbers, and what it suggests trying.
+    pub summary: Rect,
+    pub suggestion: Rect,
     /// The sentence in large letters.
     pub large: Rect,
     pub panes: Vec<Pane>,
@@ -73,6 +78,10 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         skip_top_rows(area, rows_above),
         area.height.saturating_sub(rows_above + rows_below),
     );
+    let (summary, body) = split_rows(body, summary::needed_height(area, model, view));
+    let suggestion_height = suggestions::needed_height(area.width, view);
+    let (body, suggestion) = split_rows(body, body.height.saturating_sub(suggestion_height));
+
     let large_height = if view.large {
         large_text::needed_height(body, model, view)
     } else {
@@ -87,13 +96,15 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         status,
         terminal_rows: body.height.saturating_sub(1),
     };
-    allocator.lay_out_body(body);
+    allocator.lay_out_body(body, area.height);
 
     let timeline = line(area.height.saturating_sub(2));
     let hints = line(area.height.saturating_sub(1));
     ScreenLayout {
         header: line(0),
         status: allocator.status,
+        summary,
+        suggestion,
         large,
         panes: allocator.panes,
         body,
@@ -142,8 +153,8 @@ struct PaneAllocator<'a> {
 }
 
 impl PaneAllocator<'_> {
-    /// Chooses the layout for the view's state and the body's size, and assigns the panes.
-    fn lay_out_body(&mut self, body: Rect) {
+    /// Chooses the layout for the view's state and the screen's size, and assigns the panes.
+    fn lay_out_body(&mut self, body: Rect, screen_height: u16) {
         let view = self.view;
         let has_lesson = view.has_lesson(self.model);
 
@@ -168,9 +179,9 @@ impl PaneAllocator<'_> {
             // A page has the lesson's text outside the picture.
             self.lay_out_cluster_and_panel(body);
         } else {
-            match (body.width, body.height) {
-                (110.., 30..) => self.lay_out_wide(body),
-                (78.., 20..) => self.lay_out_medium(body),
+            match (body.width, screen_height) {
+                (110.., 34..) => self.lay_out_wide(body),
+                (78.., 23..) => self.lay_out_medium(body),
                 _ => self.lay_out_narrow(body),
             }
         }
@@ -189,13 +200,19 @@ impl PaneAllocator<'_> {
         [Panel::Trace, Panel::Rows, Panel::Compared, Panel::Reads]
             .into_iter()
             .filter(|panel| panel.is_available(self.model))
+            .filter(|panel| *panel != Panel::Trace || !self.view.is_trace_dismissed)
     }
 
     /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a
     /// pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
-        for panel in Panel::all_available(self.model) {
+        for panel in self
+            .view
+            .opening_panel
+            .into_iter()
+            .chain(Panel::all_available(self.model))
+        {
             if !deck.contains(&panel) {
                 deck.push(panel);
             }

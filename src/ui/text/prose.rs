@@ -42,18 +42,46 @@ pub(crate) fn fitting_words(text: &str, max_width: usize) -> &str {
     first_fitting(beginnings, max_width).unwrap_or_default()
 }
 
-/// As many whole sentences and clauses of a text as fit; empty if not even the first does.
-pub(crate) fn fitting_clauses(text: &str, max_width: usize) -> &str {
+/// The text if it fits. Otherwise as many whole sentences and clauses as fit with `mark` after them; empty if not even
+/// the first does. It never ends inside a list, which would read as a shorter one.
+pub(crate) fn fitting_clauses(text: &str, mark: &str, max_width: usize) -> String {
+    if width(text) <= max_width {
+        return text.to_owned();
+    }
+
     // What precedes a colon often says little by itself, so that is the last choice.
     let before = |marks: &'static [&str]| {
         let ends = text.char_indices().rev().map(|(at, _)| at);
         ends.filter(move |at| marks.iter().any(|mark| text[*at..].starts_with(mark)))
     };
-    let beginnings = before(&[". ", "; ", ", ", " ("])
-        .chain(before(&[": "]))
-        .map(|at| &text[..at])
-        .filter(|beginning| beginning.matches('(').count() == beginning.matches(')').count());
-    first_fitting(std::iter::once(text).chain(beginnings), max_width).unwrap_or_default()
+    let beginnings = before(&[
+        ". ",
+        "; ",
+        ", so ",
+        ", but ",
+        ", and ",
+        ", because ",
+        ", which ",
+        ", where ",
+        " (",
+    ])
+    .chain(before(&[": "]))
+    .map(|at| &text[..at])
+    .filter(|beginning| beginning.matches('(').count() == beginning.matches(')').count());
+    first_fitting(beginnings, max_width.saturating_sub(width(mark))).map_or(String::new(), |kept| [kept, mark].concat())
+}
+
+/// Whether a line has a letter or a digit beyond this width.
+pub(crate) fn loses_text(line: &Line<'_>, max_width: usize) -> bool {
+    // Counting bytes is much faster than measuring, and no text is wider than it is long.
+    let bytes: usize = line.spans.iter().map(|span| span.content.len()).sum();
+    if bytes <= max_width || line.width() <= max_width {
+        return false;
+    }
+    line.to_string()
+        .trim_end_matches(|c: char| !c.is_alphanumeric())
+        .width()
+        > max_width
 }
 
 /// Keeps the first `max_lines`, which must be at least one. If others are left out, the last one ends in `…`.
@@ -65,12 +93,25 @@ pub(crate) fn truncate_lines(lines: &mut Vec<Line<'static>>, max_lines: usize, w
 }
 
 /// Ends a line in `…`: the lines after it don't fit.
-pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
-    let all = line.width();
-    if let Some(last) = line.spans.last_mut() {
-        let available = (width + last.width()).saturating_sub(all);
-        last.content = clip(&format!("{} …", last.content.trim_end()), available).into();
+pub(crate) fn end_in_ellipsis(line: &mut Line<'_>, width: usize) {
+    end_in_mark(line, " …", width);
+}
+
+/// Appends `mark` to as much of the line as fits. If the mark begins with a blank, it follows a whole word if possible.
+pub(crate) fn end_in_mark(line: &mut Line<'_>, mark: &str, max_width: usize) {
+    let text = line.to_string();
+    let available = max_width.saturating_sub(width(mark));
+    let kept = match fitting_words(&text, available).trim_end() {
+        words if mark.starts_with(' ') && !words.is_empty() => words,
+        _ => fitting_prefix(&text, available).trim_end(),
+    };
+
+    let mut bytes_left = kept.len();
+    for span in &mut line.spans {
+        span.content.to_mut().truncate(bytes_left);
+        bytes_left -= span.content.len();
     }
+    line.push_span(mark.to_owned());
 }
 
 /// As much of the beginning as fits. Measured as a whole: some characters change the width of the one before.
@@ -218,14 +259,15 @@ mod tests {
         let text = "promote s1: it has two standbys (p, s2), so they wait. Start p";
         for (width, expected) in [
             (62, text),
-            (61, "promote s1: it has two standbys (p, s2), so they wait"),
-            (52, "promote s1: it has two standbys (p, s2)"),
-            (38, "promote s1: it has two standbys"),
-            (30, "promote s1"),
+            (61, "promote s1: it has two standbys (p, s2), so they wait …"),
+            (52, "promote s1: it has two standbys (p, s2) …"),
+            (38, "promote s1: it has two standbys …"),
+            (30, "promote s1 …"),
             (9, ""),
         ] {
-            assert_eq!(fitting_clauses(text, width), expected);
+            assert_eq!(fitting_clauses(text, " …", width), expected);
         }
+        assert_eq!(fitting_clauses("Done. It needs 2 of s1, s2, s3", " …", 29), "Done …");
     }
 
     #[test]

@@ -189,7 +189,7 @@ impl Plot<'_> {
             .flat_map(|series| series.values.iter().flatten())
             .fold(0.0, |a, b| b.max(a));
         let values = ValueAxis::new(self.scale, greatest, area.height);
-        self.draw_value_axis(buf, area, values, &view.theme);
+        self.draw_value_axis(buf, area, values, greatest, &view.theme);
 
         let width = usize::from(area.width);
         let height = usize::from(area.height);
@@ -236,19 +236,22 @@ impl Plot<'_> {
         }
     }
 
-    fn draw_value_axis(&self, buf: &mut Buffer, area: Rect, values: ValueAxis, theme: &Theme) {
+    fn draw_value_axis(&self, buf: &mut Buffer, area: Rect, values: ValueAxis, greatest: f64, theme: &Theme) {
         let gutter = Rect {
             x: area.x.saturating_sub(GUTTER),
             width: GUTTER,
             ..area
         };
         for (row, y) in (0_u16..).zip((area.top()..area.bottom()).rev()) {
-            let is_tick = row.is_multiple_of(values.rows_apart);
+            let tick = row / values.rows_apart;
+            // The spare rows of a logarithmic axis would reach absurd values.
+            let is_spare = values.log_base.is_some() && tick > 2 && values.tick_value(tick - 1) >= greatest;
+            let is_tick = row.is_multiple_of(values.rows_apart) && !is_spare;
             let line = if is_tick { '┤' } else { '│' };
             fill_row(buf, gutter.right() - 1..gutter.right(), y, line, theme.border);
 
             if is_tick {
-                let label = (self.format)(values.tick_value(row / values.rows_apart));
+                let label = (self.format)(values.tick_value(tick));
                 draw_text_at(buf, gutter, gutter.x, y, &format!("{label:>7}"), theme.dim);
             }
         }

@@ -138,7 +138,7 @@ impl ConfirmWindow {
             }
             Confirmation::Quit if model.patroni.is_some() => (
                 "Quit?".to_owned(),
-                format!("Everything will be removed, because {CANNOT_BE_KEPT}."),
+                format!("Everything will be removed: {CANNOT_BE_KEPT}."),
             ),
             Confirmation::Quit => ("Quit?".to_owned(), QUIT_QUESTION.to_owned()),
         }

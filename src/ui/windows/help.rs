@@ -30,6 +30,16 @@ struct HelpEntry {
 }
 
 impl HelpEntry {
+    fn plain(group: &'static str, keys: &str, help: &'static str) -> Self {
+        Self {
+            group,
+            keys: keys.to_owned(),
+            label: "",
+            help,
+            why: None,
+        }
+    }
+
     fn matches(&self, query: &str) -> bool {
         format!("{} {} {} {}", self.keys, self.label, self.help, self.group)
             .to_lowercase()
@@ -92,10 +102,18 @@ impl HelpWindow {
             }
         };
 
-        self.rows
-            .iter()
-            .map(|row| help_entry_for(row, row.format_keys(Key::to_string), why_not(row)))
-            .collect()
+        let mut entries = Vec::new();
+        if self.filter.text.is_empty() {
+            entries.extend(
+                main_keys(model)
+                    .into_iter()
+                    .map(|(keys, help)| HelpEntry::plain("The main keys in this lab", keys, help)),
+            );
+        }
+        for row in self.rows {
+            entries.push(help_entry_for(row, row.format_keys(Key::to_string), why_not(row)));
+        }
+        entries
     }
 
     fn time_travel_entries(&self, past: &Past) -> Vec<HelpEntry> {
@@ -212,14 +230,59 @@ impl Window for HelpWindow {
 }
 
 fn start_screen_entries() -> Vec<HelpEntry> {
-    let entry = |(keys, help): (&str, &'static str)| HelpEntry {
-        group: "The start screen",
-        keys: keys.to_owned(),
-        label: "",
-        help,
-        why: None,
-    };
-    crate::start_menu::KEYS.map(entry).into()
+    crate::start_menu::KEYS
+        .map(|(keys, help)| HelpEntry::plain("The start screen", keys, help))
+        .into()
+}
+
+/// About a dozen keys, each with a summary that fits on one line.
+fn main_keys(model: Model) -> Vec<(&'static str, &'static str)> {
+    let is_lesson = model.shared.script.is_some();
+    let has_groups = model.group_name.is_some();
+    let has_patroni = model.patroni.is_some();
+    let has_standbys = model.nodes.len() > 1;
+    let has_archive = !model.shared.topology.archive.is_off();
+
+    let keys = [
+        (is_lesson, "Space", "continue the lesson"),
+        (is_lesson, "H", "show a hint"),
+        (is_lesson, "$", "open a shell on a node"),
+        (has_groups, "G", "cause and resolve conflicts between the primaries"),
+        (has_groups, "g", "show the next primary"),
+        (has_groups, "D", "watch a query's rows on all servers"),
+        (has_archive, ":backup", "take a base backup, which :restore starts from"),
+        (true, "↑ ↓", "select a node"),
+        (
+            has_standbys,
+            "S s",
+            "switch between async, FIRST n and ANY n, or edit the rule",
+        ),
+        (true, "k f", "kill or freeze the selected node"),
+        (true, "n", "slow down or cut its links"),
+        (
+            has_standbys && !has_patroni,
+            "O",
+            "fail over to the most advanced standby",
+        ),
+        (
+            has_patroni,
+            "K",
+            "end a dead leader's lease, so that Patroni fails over now",
+        ),
+        (true, "v", "count the lost writes"),
+        (
+            !is_lesson && !has_groups,
+            "w",
+            "set the write load and the commit level",
+        ),
+        (!is_lesson && !has_groups, "r", "trace one commit"),
+        (true, "Y", "explain what is broken, and how to fix it"),
+        (!is_lesson, "B", "heal all faults"),
+        (true, "Tab +", "go to the next panel, or maximise it"),
+        (true, ":", "type a command"),
+    ];
+    let relevant = keys.into_iter().filter(|(is_relevant, ..)| *is_relevant);
+    relevant.map(|(_, keys, help)| (keys, help)).collect()
 }
 
 fn command_lines(spec: &CommandSpec, width: usize, theme: &Theme) -> Vec<Line<'static>> {

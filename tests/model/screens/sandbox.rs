@@ -78,7 +78,7 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
     let cases = vec![
         (
             models::loaded(),
-            " ↑↓ node  s edit rule  1 write  k kill  z lag s1 ",
+            " ↑↓ node  s sync  1 write  k kill  z lag s1 ",
             "z",
             "replay pause s1",
         ),
@@ -167,7 +167,9 @@ fn a_lesson_gets_no_advice() {
     for size in SIZES {
         let drawn = picture(&lab, &view(), size);
         assert!(
-            ["failover", "most WAL"].iter().all(|advice| !drawn.contains(advice)),
+            ["O failover", "a failover would"]
+                .iter()
+                .all(|advice| !drawn.contains(advice)),
             "{drawn}"
         );
     }
@@ -175,12 +177,7 @@ fn a_lesson_gets_no_advice() {
 
 #[test]
 fn standbys_are_compared_while_the_primary_is_down() {
-    let rows = [
-        "s1 disconnected 0/5A1C198",
-        "most WAL",
-        "s2 disconnected 0/5A1A0C8",
-        "8.2 kB",
-    ];
+    let rows = ["s1 disconnected 0/5A1C198", "s2 disconnected 0/5A1A0C8", "8.2 kB"];
     assert_shows(&models::killed(), &view(), &rows);
     assert_shows(&models::killed(), &view(), &["p is down: a failover would promote s1"]);
 }
@@ -218,25 +215,23 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
 #[test]
 fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     let lab = written("", [5_000, 25_000]);
-    let line = "If p died now: s2 would take over, losing about 150 acknowledged writes";
-    assert_shows(&lab.model, &view(), &[line]);
+    assert_shows(&lab.model, &view(), &["you could fail over to s2", "~150 writes"]);
     both("outlook", &lab.model, &view());
-    assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, loses ~150 writes"));
-    let none = "If p died now: s1 would take over, losing no acknowledged writes";
-    assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
+    assert!(picture(&lab.model, &view(), (60, 18)).contains("at risk ~150"));
+    assert_shows(
+        &written("", [40_000, 5_000]).model,
+        &view(),
+        &["s1, but might lose", " 0 writes"],
+    );
 
     // Writes that the lab hasn't counted are never called none.
-    assert_shows(
-        &orphaned(),
-        &view(),
-        &["If s1 died now: s2 would take over, losing 3.9 kB of WAL"],
-    );
+    assert_shows(&orphaned(), &view(), &["fail over to s2", "3.9 kB of WAL"]);
 
     // What a synchronous standby lacks isn't acknowledged yet.
     let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
-    assert_shows(&lab.model, &view(), &[none]);
+    assert_shows(&lab.model, &view(), &["s1, which has every acknowledged write"]);
     lab.state("s1", NodeState::Exited(None));
-    assert_shows(&lab.model, &view(), &["If p died now: a failover would wait for s1"]);
+    assert_shows(&lab.model, &view(), &["If p died now, a failover would wait for s1"]);
 
     // Without the rule s2 is elected, and lacks what only s1 had confirmed.
     lab.observe(
@@ -429,7 +424,7 @@ fn three_standbys_have_boxes_and_bars_on_a_small_screen() {
 /// "Commits waiting" is only a tab while no commit waits.
 #[test]
 fn graphs_take_the_space_of_an_empty_panel() {
-    for (size, graph) in [((80, 24), "╭ Lag ·"), ((160, 45), "╭ Commit latency")] {
+    for (size, graph) in [((80, 24), "╭ In words"), ((160, 47), "╭ Commit latency")] {
         let [calm, blocked] = [models::loaded(), models::frozen()].map(|model| picture(&model, &view(), size));
         assert!(calm.contains(graph) && !calm.contains("Commits waiting"), "{calm}");
         assert!(

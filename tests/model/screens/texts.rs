@@ -272,7 +272,7 @@ fn write_metrics_name_their_time_and_server() {
         drawn.contains("Read at 03:12: ✖ Two primaries. Keep p: 7 acknowledged writes on s1 are lost"),
         "{drawn}"
     );
-    let drawn = picture(&crate::support::models::killed(), &view(), (80, 24));
+    let drawn = picture(&crate::support::models::killed(), &view(), (160, 45));
     assert!(
         drawn.contains("▲ no connection to p: connection to p refused"),
         "{drawn}"

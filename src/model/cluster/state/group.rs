@@ -17,6 +17,7 @@ use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::restore::RecoveryLog;
+use crate::cluster::work::commit_cost::CommitCost;
 use crate::cluster::work::history::ChartHistory;
 use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::verdict::Verification;
@@ -92,6 +93,8 @@ pub struct Group {
     pub reported_waiting: usize,
     /// The points of the charts.
     pub history: ChartHistory,
+    #[serde(default)]
+    pub commit_cost: CommitCost,
     /// The lanes of the timeline.
     #[serde(default)]
     pub incidents: IncidentLog,

@@ -25,15 +25,17 @@ impl ModelMut<'_> {
 
     /// Writes an entry about this group, after the group's name.
     pub(crate) fn add_entry(&mut self, mut entry: JournalEntry) {
-        // The result of SQL starts with the node's name, which can also be the group's.
-        let answering_node = if let EntryKind::CommandDone(command) = &entry.kind {
+        // A finding and the result of SQL already have the node's name, which can also be the group's.
+        let named_node = if let EntryKind::CommandDone(command) = &entry.kind {
             command.sql().map(|sql| sql.node.as_str())
+        } else if let EntryKind::Finding(node, _) = &entry.kind {
+            Some(node.as_str())
         } else {
             None
         };
 
         if let Some(name) = &self.group_name
-            && answering_node != Some(name.as_str())
+            && named_node != Some(name.as_str())
         {
             entry.text = format!("{name}: {}", entry.text);
         }

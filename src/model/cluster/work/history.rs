@@ -102,7 +102,7 @@ impl ChartHistory {
     }
 
     /// The points of about the last minute, oldest first.
-    pub fn recent_points(&self) -> impl Iterator<Item = &ChartPoint> {
+    pub fn recent_points(&self) -> impl DoubleEndedIterator<Item = &ChartPoint> {
         self.last.iter()
     }
 

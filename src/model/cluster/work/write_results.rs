@@ -63,8 +63,10 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
     });
 
     model.group.writer.record_failure(model.shared.now, &pulse);
+    let previous_at = model.writer.pulse_at;
     model.writer.pulse_at = model.shared.now;
     model.writer.pulse = pulse;
+    super::commit_cost::record_sample(model, previous_at);
     Vec::new()
 }
 

@@ -28,7 +28,8 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
     };
     format!(
         "{replacement}{node} will become a standby. The lab will count the writer's rows that only {node} has, where \
-         they can be read. Then everything that only {node} has will be discarded. This can't be undone."
+         they can be read. Then everything that only {node} has will be discarded, including unarchived WAL and \
+         changes to pg_hba.conf. This can't be undone."
     )
 }
 

@@ -271,6 +271,10 @@ pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent
 }
 
 pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if let Some(suggestions) = &mut view.suggestions {
+        suggestions.is_hidden = !suggestions.is_hidden;
+        return Ok(None);
+    }
     if model.shared.script.is_none() && model.shared.suspended_script.is_some() {
         return Ok(Some(Intent::Play(Playback::Return)));
     }
@@ -433,10 +437,13 @@ pub fn toggle_zoom(lab: &Lab, view: &mut View) {
     view.zoom = true;
 }
 
-pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
+pub fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
+    let is_leaving_trace = view.focus == Panel::Trace && lab.shared.script.is_none();
     if view.zoom || view.large {
         view.close_zoom();
         view.large = false;
+    } else if is_leaving_trace {
+        view.dismiss_trace();
     } else if view.journal.is_some() {
         view.journal = None;
     } else if view.shell.shown.is_some() || view.focus != Panel::Cluster {

@@ -130,14 +130,13 @@ impl KeyBinding {
 
     /// Why the key is unavailable now; None if it is available.
     pub fn unavailable_reason(&self, model: Model, view: &View) -> Option<String> {
+        let can_toggle_guidance = model.shared.suspended_script.is_some() || view.suggestions.is_some();
         match self.handler {
             _ if self.needs_hidden_panels(model, view) => Some(PANELS_ARE_HIDDEN.to_owned()),
             KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model, &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
             KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model),
-            KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.suspended_script.is_some() => {
-                None
-            }
+            KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && can_toggle_guidance => None,
             KeyHandler::Send(_) if self.group == KeyCategory::Lesson => running_lesson(model).err(),
             KeyHandler::Send(_) | KeyHandler::Navigate(_) => None,
         }
@@ -182,6 +181,7 @@ impl KeyBinding {
 
         match self.hint {
             0 if has('c') && model.has_blocked_commits() => FIRST,
+            0 if has('G') && model.shared.script.is_none() => FIRST,
             0 if has('j') && is_failed_primary() => FIRST,
             _ if has('B') && model.shared.script.is_none() && !model.lab_faults().is_empty() => FIRST + 1,
             _ if has('o') && is_failed_primary() => 0,

@@ -13,6 +13,9 @@ use crate::widgets::pane::Pane;
 /// Lines of a graph at least, and of a panel that the user asked for.
 const GRAPH_HEIGHT: u16 = 8;
 const REQUESTED_HEIGHT: u16 = 14;
+/// Lines of the cluster's drawing with two standbys, and of a panel with a short text.
+const CLUSTER_HEIGHT: u16 = 8;
+const TEXT_HEIGHT: u16 = 6;
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_wide(&mut self, body: Rect) {
@@ -25,8 +28,8 @@ impl PaneAllocator<'_> {
         let nodes = self.model.nodes.len() as u16;
 
         // The writes are on the left if that leaves the cluster its drawing, or a line for each node.
-        if left.height >= (nodes + 18).max(32) && !self.has_groups() {
-            let writes_height = if self.model.verification.is_some() { 11 } else { 7 };
+        if left.height >= (nodes + 18).max(30) && !self.has_groups() {
+            let writes_height = if self.model.verification.is_some() { 10 } else { 6 };
             let (above, writes) = split_rows(left, left.height - writes_height);
             self.place_panel(Panel::Writes, writes);
             left = above;
@@ -34,7 +37,7 @@ impl PaneAllocator<'_> {
 
         let (panel_below, height) = if Panel::Patroni.is_available(self.model) {
             (Panel::Patroni, patroni::NEEDED_HEIGHT)
-        } else if upper.height < 24 {
+        } else if left.height < 26 {
             (Panel::Words, 6)
         } else {
             (Panel::Words, 8)
@@ -124,12 +127,10 @@ impl PaneAllocator<'_> {
     }
 
     pub(super) fn lay_out_medium(&mut self, body: Rect) {
-        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a
-        // verdict needs it.
-        let usual = body.height * 40 / 100;
-        let wanted = self.model.nodes.len() as u16 * 2 + 1;
-        let grows = wanted == usual + 1 && self.model.verification.is_none() && !self.has_groups();
-        let (upper, rest) = split_rows(body, if grows { wanted } else { usual });
+        // Boxes and lag bars take two lines for each standby, and a subscription takes one.
+        let wanted = (self.model.nodes.len() as u16 * 2 + 1).max(subscriptions::table_height(self.model) + 2);
+        let usual = (body.height * 40 / 100).max(CLUSTER_HEIGHT);
+        let (upper, mut rest) = split_rows(body, wanted.clamp(usual, usual + 1));
 
         // Side-by-side boxes need more width than a list; the subscriptions of several groups need the area next to
         // them.
@@ -138,27 +139,13 @@ impl PaneAllocator<'_> {
         self.place_panel(Panel::Cluster, cluster);
         self.place_panel(Panel::Replication, replication);
 
-        let front = self.view.last_focused_panel(&self.unplaced_panels());
-        if front.is_some_and(|panel| panel.is_diagram() || panel == Panel::Rows) {
-            return self.place_other_panels(rest);
+        // Waiting commits get a pane of their own, if there is room for two.
+        let deck = self.unplaced_panels();
+        if self.has_waiting_commits() && rest.height >= 2 * TEXT_HEIGHT && !deck.contains(&self.view.focus) {
+            let (commits, below) = split_rows(rest, rest.height / 2);
+            self.place_panel(Panel::Commits, commits);
+            rest = below;
         }
-
-        let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));
-        if Panel::Patroni.is_available(self.model) {
-            self.place_panel(Panel::Patroni, middle);
-            return self.place_other_panels(rest);
-        }
-
-        let (words, beside) = split_columns(middle, body.width * 48 / 100);
-        self.place_panel(Panel::Words, words);
-
-        let has_lag = self.model.nodes.len() > 1;
-        let panel = if has_lag && !self.has_waiting_commits() {
-            Panel::Lag
-        } else {
-            Panel::Commits
-        };
-        self.place_panel(panel, beside);
         self.place_other_panels(rest);
     }
 
@@ -172,11 +159,30 @@ impl PaneAllocator<'_> {
     /// Gives all panels that have no pane this one, with a tab for each.
     fn place_other_panels(&mut self, area: Rect) {
         let mut deck = self.unplaced_panels();
+        // A recording has nobody to bring its verdict to the front.
+        if self.model.verification.is_some() {
+            deck.sort_by_key(|panel| *panel == Panel::Words);
+        }
         if !self.has_waiting_commits() {
             deck.sort_by_key(|panel| *panel == Panel::Commits);
         }
-        if let Some(panel) = self.view.last_focused_panel(&deck) {
+        if let Some(panel) = self.front_panel(&deck) {
             self.panes.push(Pane { panel, area, deck });
+        }
+    }
+
+    /// Waiting commits matter more than any panel that the user hasn't asked for, except Patroni's countdown.
+    fn front_panel(&self, deck: &[Panel]) -> Option<Panel> {
+        if deck.contains(&self.view.focus) {
+            return Some(self.view.focus);
+        }
+
+        let last = self.view.last_focused_panel(deck)?;
+        let is_kept = last == Panel::Patroni || self.requested_panels().any(|panel| panel == last);
+        if !is_kept && deck.contains(&Panel::Commits) && self.has_waiting_commits() {
+            Some(Panel::Commits)
+        } else {
+            Some(last)
         }
     }
 

@@ -1,0 +1,119 @@
+//! The sandboxes that the start screen offers, and what each of them suggests. They are in `assets/sandboxes.toml`.
+
+use clap::{Args as _, Command, FromArgMatches as _};
+use color_eyre::eyre::Result;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::lessons::script::HighlightTarget;
+use replab_ui::start_menu::{MenuEntry, MenuTarget};
+use replab_ui::suggestions::{Suggestion, Suggestions};
+use replab_ui::{Panel, View};
+use serde::Deserialize;
+
+use crate::app::sandbox_topology;
+use crate::cli::UpArgs;
+
+#[derive(Deserialize)]
+struct SandboxFile {
+    sandbox: Vec<Sandbox>,
+}
+
+#[derive(Deserialize)]
+struct Sandbox {
+    command: String,
+    title: String,
+    summary: String,
+    panel: HighlightTarget,
+    closing: String,
+    #[serde(rename = "try")]
+    suggestions: Vec<SuggestionFields>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SuggestionFields {
+    say: String,
+    #[serde(rename = "do")]
+    command: String,
+    #[serde(default)]
+    until: Vec<String>,
+}
+
+impl Sandbox {
+    /// The cluster comes from parsing the command line, so the two always agree.
+    fn topology(&self) -> Result<Topology> {
+        let parser = UpArgs::augment_args(Command::new("up"));
+        let matches = parser.try_get_matches_from(self.command.split(' ').skip(1))?;
+        sandbox_topology(&UpArgs::from_arg_matches(&matches)?)
+    }
+
+    fn into_suggestions(self) -> Result<Suggestions> {
+        let mut list = Vec::new();
+        for fields in self.suggestions {
+            list.push(Suggestion {
+                text: fields.say,
+                command: fields.command.parse()?,
+                until: fields.until.iter().map(|text| text.parse()).collect::<Result<_, _>>()?,
+            });
+        }
+        Ok(Suggestions::new(list, self.closing))
+    }
+}
+
+fn all() -> Result<Vec<Sandbox>> {
+    let file: SandboxFile = toml::from_str(include_str!("../../assets/sandboxes.toml"))?;
+    Ok(file.sandbox)
+}
+
+pub(super) fn entries() -> Result<Vec<MenuEntry>> {
+    let mut entries = Vec::new();
+    for sandbox in all()? {
+        let topology = sandbox.topology()?;
+        entries.push(MenuEntry {
+            command: Some(sandbox.command),
+            cluster: Some(topology.clone()),
+            ..MenuEntry::new(
+                MenuTarget::Sandbox(Box::new(topology)),
+                &sandbox.title,
+                &sandbox.summary,
+            )
+        });
+    }
+    Ok(entries)
+}
+
+/// Gives the view the panel and the suggestions of the sandbox with this cluster, whatever its settings, if there is one.
+pub(super) fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
+    for sandbox in all()? {
+        let with_same_settings = Topology {
+            settings: cluster.settings.clone(),
+            ..sandbox.topology()?
+        };
+        if with_same_settings == *cluster {
+            view.opening_panel = Panel::for_highlight(&sandbox.panel);
+            view.suggestions = Some(sandbox.into_suggestions()?);
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_sandbox_is_recognised_by_its_cluster() {
+        for sandbox in all().unwrap() {
+            let mut view = View::default();
+            prepare_view(&mut view, &sandbox.topology().unwrap()).unwrap();
+
+            let suggestions = view.suggestions.unwrap();
+            assert_eq!(suggestions.closing_text, sandbox.closing);
+            assert!((3..=5).contains(&suggestions.list.len()) && view.opening_panel.is_some());
+        }
+
+        let mut view = View::default();
+        prepare_view(&mut view, &Topology::primary_with_standbys(1)).unwrap();
+        assert!(view.suggestions.is_none());
+    }
+}

@@ -1,0 +1,106 @@
+//! Follows the suggestions of each sandbox at 80x24, and compares the latency on the screen with pgbench's.
+
+use super::{SMALL, leave, sandbox};
+use crate::support::env::{Backend, TestEnv};
+use crate::support::patroni::INSTALLED;
+use crate::support::phrases;
+use crate::support::terminal::Terminal;
+
+fn follow_suggestions(backend: Backend, command_line: &str) {
+    let Some(env) = TestEnv::on(backend) else { return };
+    let file: toml::Table = include_str!("../../../assets/sandboxes.toml").parse().unwrap();
+    let mut all = file["sandbox"].as_array().unwrap().iter();
+    let sandbox = all.find(|one| one["command"].as_str() == Some(command_line)).unwrap();
+
+    let words: Vec<&str> = command_line.split(' ').skip(1).collect();
+    let mut terminal = Terminal::start(&env, &words, SMALL);
+    terminal.until_text(phrases::LIVE);
+    for suggestion in sandbox["try"].as_array().unwrap() {
+        let command = suggestion["do"].as_str().unwrap();
+        terminal.until_text(suggestion["say"].as_str().unwrap());
+        terminal.until_text(&format!(":{command}"));
+        println!("{}", terminal.text());
+
+        terminal.command(command);
+        if command.starts_with("resolve") {
+            terminal.keys("y");
+        }
+    }
+
+    let closing = sandbox["closing"].as_str().unwrap().replace('`', "");
+    terminal.until_text(&closing);
+    println!("{}", terminal.text());
+    terminal.keys("X");
+    terminal.until_no(&closing);
+    leave(&env, &mut terminal);
+}
+
+#[lab_test(short)]
+fn two_standbys() {
+    follow_suggestions(Backend::Process, "replab up");
+}
+
+#[lab_test(extended, servers = 4)]
+fn three_standbys() {
+    follow_suggestions(Backend::Process, "replab up --standbys 3");
+}
+
+#[lab_test(extended, servers = 4)]
+fn archive() {
+    follow_suggestions(Backend::Process, "replab up --archive");
+}
+
+#[lab_test(extended)]
+fn three_primaries() {
+    follow_suggestions(Backend::Docker(18), "replab up --masters 3");
+}
+
+#[lab_test(extended)]
+fn zones() {
+    follow_suggestions(Backend::Process, "replab up --topology zones");
+}
+
+#[lab_test(extended, servers = 4)]
+fn abroad() {
+    follow_suggestions(Backend::Process, "replab up --topology abroad");
+}
+
+#[lab_test(extended, servers = 6)]
+fn regions() {
+    follow_suggestions(Backend::Docker(18), "replab up --topology regions");
+}
+
+#[lab_test(extended, servers = 6)]
+fn patroni() {
+    follow_suggestions(Backend::Patroni(INSTALLED), "replab up --patroni");
+}
+
+/// The milliseconds that follow a label.
+fn ms_after(text: &str, label: &str) -> Option<f64> {
+    text.split_once(label)?.1.split_once(" ms")?.0.trim().parse().ok()
+}
+
+#[lab_test(extended, alone)]
+fn latency_agrees_with_pgbench_over_a_slow_link() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let mut terminal = sandbox(&env, SMALL);
+    terminal.command("slow p s1 40ms");
+    terminal.command("sync first 1 (s1)");
+    terminal.until("slow commits", |screen| {
+        ms_after(screen, "latency").filter(|ms| *ms >= 80.0)
+    });
+
+    let script = "psql -c 'CREATE TABLE t ()' && echo 'INSERT INTO t DEFAULT VALUES' | pgbench -n -f - -t 60";
+    let output = env.replab(&["shell", "p", "--", "sh", "-c", script]).output().unwrap();
+    let expected = ms_after(&String::from_utf8_lossy(&output.stdout), "latency average =").unwrap();
+    let shown = terminal.until("the latency", |screen| ms_after(screen, "latency"));
+    println!("pgbench: {expected} ms, the screen: {shown} ms");
+    assert!((shown / expected - 1.0).abs() < 0.1);
+
+    terminal.command("commit local");
+    let before = terminal.until("the effect", |screen| ms_after(screen, "commits took"));
+    assert!((before / expected - 1.0).abs() < 0.1, "{before}");
+    leave(&env, &mut terminal);
+}
