@@ -64,7 +64,11 @@ impl Suggestions {
             self.seen_at = None;
             self.first_entry = shared.journal.total_entries_written();
         } else if let Some(seen_at) = self.seen_at {
-            if shared.now.ms_since(seen_at) >= LINGER_MS {
+            let is_user_ahead = self
+                .list
+                .get(self.at + 1)
+                .is_some_and(|next| self.has_taken_effect(next, lab));
+            if is_user_ahead || shared.now.ms_since(seen_at) >= LINGER_MS {
                 self.at += 1;
                 self.seen_at = None;
             }

@@ -249,7 +249,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.until_text(phrases::LIVE);
     terminal.until_text(phrases::RULE_PANEL);
     terminal.resize(160, 45);
-    terminal.until_text("Commit latency");
+    terminal.until_text("commit latency");
     terminal.keys("?");
     terminal.until_text("The selected node");
     terminal.keys("promote");
@@ -277,9 +277,9 @@ fn sizes_windows_and_wrong_keys() {
     terminal.keys("\t\t");
     terminal.until_text("▸Commits waiting");
     terminal.keys("+");
-    terminal.until_no(phrases::RULE_PANEL);
+    terminal.until_no("Replication from");
     terminal.keys("\x1b");
-    terminal.until_text(phrases::RULE_PANEL);
+    terminal.until_text("Replication from");
     terminal.keys("q");
     terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\x1b");

@@ -64,8 +64,8 @@ impl Screen {
         let inputs = InputReader::start();
         let jobs = JobControl::start();
 
-        let is_shade_set =
-            common.theme != ThemeChoice::Auto || std::env::var("COLORFGBG").is_ok_and(|value| !value.is_empty());
+        let is_shade_set = common.theme != ThemeChoice::Auto
+            || std::env::var("COLORFGBG").is_ok_and(|value| value.ends_with(|c: char| c.is_ascii_digit()));
         let needs_background = !is_shade_set && view.theme.mode != ColourMode::None;
         if needs_background {
             background::ask(&mut tty);

@@ -160,7 +160,11 @@ impl GraphData<'_> {
 
     /// Draws a plot below the entries of its legend that fit.
     fn draw(&self, buf: &mut Buffer, area: Rect, legend: Vec<[Span<'static>; 2]>, plot: &Plot, view: &View) {
-        let legend = widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2);
+        let all_spans = legend.as_flattened().len();
+        let mut legend = widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2);
+        if legend.spans.len() < all_spans {
+            legend.push_span("…");
+        }
         widgets::line(buf, area, legend);
         plot.draw(buf, plot_area(area), self.axis, view);
     }

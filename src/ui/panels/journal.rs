@@ -144,7 +144,16 @@ fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String
     };
     let tone_style = tone(theme, entry.tone);
 
+    let is_cut = text.len() > usize::from(area.height);
     for (i, (line, text)) in area.rows().zip(text).enumerate() {
+        let text = if is_cut && line.bottom() == area.bottom() {
+            format!(
+                "{} …",
+                prose::fitting_words(text, width.saturating_sub(2).into()).trim_end()
+            )
+        } else {
+            text.clone()
+        };
         let head = |value| if i == 0 { value } else { "" };
         let cells = [
             Cell::new(TIME_WIDTH, head(at.as_str()), theme.dim),

@@ -11,6 +11,16 @@ use crate::text::prose;
 use crate::view::{Panel, View};
 use crate::widgets;
 
+/// The lines of the whole text and its frame, in a panel of this width.
+pub(crate) fn needed_height(width: u16, model: Model) -> u16 {
+    let lines = prose::wrap(
+        &model.describe_commit_wait().text,
+        Style::new(),
+        width.saturating_sub(4).into(),
+    );
+    lines.len() as u16 + 2
+}
+
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let title = model
         .group_name

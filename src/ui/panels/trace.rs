@@ -132,7 +132,10 @@ impl Diagram<'_> {
         let needed = rows::count(self.trace, &lanes, is_in_margin) as u16;
         let mut text = self.text(area, &lanes);
         if self.selected.is_none() && self.trace.clock != TraceClock::ClientRelay {
-            text.truncate(usize::from(area.height.saturating_sub(needed + 1)));
+            match area.height.saturating_sub(needed + 1) {
+                0 => text.clear(),
+                rows => prose::truncate_lines(&mut text, rows.into(), area.width.into()),
+            }
         }
 
         lanes.draw_captions(buf, widgets::top_rows(area, 1), self.trace, self.theme);

@@ -49,7 +49,13 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         return;
     }
 
-    top.extend(prose::wrap_spans(&describe_plan(model, width, theme), width, 0));
+    // In a small panel, errors and their counts matter more than the plan.
+    let counts = model.ledger.counts();
+    let has_trouble =
+        model.writer.pulse.last_error.is_some() || counts.failed + counts.unknown + counts.acked_with_warning > 0;
+    if inner.height > 2 || !has_trouble {
+        top.extend(prose::wrap_spans(&describe_plan(model, width, theme), width, 0));
+    }
     if let Some(why) = blocked_reason(model) {
         top.push(prose::clipped_line(&format!("▲ {why}"), theme.warn, width));
     }

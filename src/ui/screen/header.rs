@@ -21,6 +21,7 @@ use crate::theme::Theme;
 use crate::view::{Medium, Panel, View};
 use crate::widgets::{self, badge, node_badge, spinner_frame, tone, tone_glyph};
 use crate::windows::command::CommandWindow;
+use crate::windows::shared_rows::SharedRowsWindow;
 use crate::windows::sql::SqlWindow;
 
 /// How long a refusal is shown in full when it doesn't fit into the journal, in milliseconds.
@@ -35,6 +36,9 @@ const RESERVED_RULE_WIDTH: usize = 40;
 
 /// With fewer columns for its text, a fault's badge is replaced by the number of faults.
 const MIN_BADGE_WIDTH: usize = 12;
+
+/// A shorter beginning of a sentence says too little to be shown.
+const MIN_CUT_SENTENCE_WIDTH: usize = 40;
 
 pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
@@ -223,8 +227,14 @@ impl StatusMessage {
     /// As many of its sentences and clauses as fit. The journal has the rest.
     fn clipped(&self, available: usize) -> Span<'static> {
         let forms = [" … (see Journal)", " …"].map(|mark| prose::fitting_clauses(&self.text, mark, available));
-        let text = forms.into_iter().find(|text| !text.is_empty());
-        Span::styled(text.unwrap_or_default(), self.style)
+        let text = match forms.into_iter().find(|text| !text.is_empty()) {
+            Some(clauses) => clauses,
+            None if available >= MIN_CUT_SENTENCE_WIDTH => {
+                format!("{} …", prose::fitting_words(&self.text, available - 2))
+            }
+            None => String::new(),
+        };
+        Span::styled(text, self.style)
     }
 }
 
@@ -325,10 +335,11 @@ pub(crate) fn draw_long_message(
         return;
     }
 
-    // A journal entry must not cover what is being typed.
-    if view.toast.is_none()
-        && (view.top_window::<CommandWindow>().is_some() || view.top_window::<SqlWindow>().is_some())
-    {
+    // A journal entry must not cover what is being typed, or the menu that resolves the conflict that it reports.
+    let is_in_use = view.top_window::<CommandWindow>().is_some()
+        || view.top_window::<SqlWindow>().is_some()
+        || view.top_window::<SharedRowsWindow>().is_some();
+    if view.toast.is_none() && is_in_use {
         return;
     }
 

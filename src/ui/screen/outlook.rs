@@ -48,7 +48,7 @@ impl Outlook {
                 may_lack_more,
                 missing_bytes,
             } => {
-                loss = describe_loss(missing_writes, may_lack_more, missing_bytes);
+                loss = describe_loss(model, missing_writes, may_lack_more, missing_bytes);
                 let who = if model.detector.auto.is_some() {
                     "the lab would"
                 } else {
@@ -87,13 +87,13 @@ fn is_synchronous(model: Model) -> bool {
     level.waits_for_standbys() && model.write_target_rule().is_some_and(|rule| rule.is_on())
 }
 
-fn describe_loss(writes: u64, may_lack_more: bool, bytes: u64) -> [String; 2] {
+fn describe_loss(model: Model, writes: u64, may_lack_more: bool, bytes: u64) -> [String; 2] {
     let sign = match (writes, may_lack_more) {
         (0, true) => {
             let size = metrics::format_bytes(bytes);
             return [format!("{size} of WAL"), size];
         }
-        (0, false) => "",
+        (0, false) if is_synchronous(model) => "",
         (_, true) => ">",
         (_, false) => "~",
     };

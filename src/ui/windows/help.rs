@@ -255,7 +255,7 @@ fn main_keys(model: Model) -> Vec<(&'static str, &'static str)> {
         (
             has_standbys,
             "S s",
-            "switch between async, FIRST n and ANY n, or edit the rule",
+            "cycle through the usual sync settings, or edit the setting",
         ),
         (true, "k f", "kill or freeze the selected node"),
         (true, "n", "slow down or cut its links"),

@@ -221,7 +221,7 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     assert_shows(
         &written("", [40_000, 5_000]).model,
         &view(),
-        &["s1, but might lose", " 0 writes"],
+        &["s1, but might lose", "~0 writes"],
     );
 
     // Writes that the lab hasn't counted are never called none.

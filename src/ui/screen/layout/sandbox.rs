@@ -5,7 +5,7 @@
 
 use ratatui::layout::Rect;
 
-use crate::panels::{patroni, subscriptions};
+use crate::panels::{patroni, rule_text, subscriptions};
 use crate::screen::layout::{PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
 use crate::widgets::pane::Pane;
@@ -13,9 +13,11 @@ use crate::widgets::pane::Pane;
 /// Lines of a graph at least, and of a panel that the user asked for.
 const GRAPH_HEIGHT: u16 = 8;
 const REQUESTED_HEIGHT: u16 = 14;
-/// Lines of the cluster's drawing with two standbys, and of a panel with a short text.
+/// Lines of the cluster's drawing with two standbys, of a short text, of the counts of writes, and of a trace.
 const CLUSTER_HEIGHT: u16 = 8;
 const TEXT_HEIGHT: u16 = 6;
+const WRITES_HEIGHT: u16 = 4;
+const TRACE_HEIGHT: u16 = 12;
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_wide(&mut self, body: Rect) {
@@ -132,6 +134,13 @@ impl PaneAllocator<'_> {
         let usual = (body.height * 40 / 100).max(CLUSTER_HEIGHT);
         let (upper, mut rest) = split_rows(body, wanted.clamp(usual, usual + 1));
 
+        // A trace needs a line for each message, so the cluster may have to do with a single one.
+        if rest.height < TRACE_HEIGHT && self.front_panel(&self.deck()) == Some(Panel::Trace) {
+            let (strip, below) = split_rows(body, 1);
+            self.place_panel(Panel::Cluster, strip);
+            return self.place_other_panels(below);
+        }
+
         // Side-by-side boxes need more width than a list; the subscriptions of several groups need the area next to
         // them.
         let share = if self.has_groups() { 43 } else { 45 };
@@ -140,11 +149,20 @@ impl PaneAllocator<'_> {
         self.place_panel(Panel::Replication, replication);
 
         // Waiting commits get a pane of their own, if there is room for two.
-        let deck = self.unplaced_panels();
+        let deck = self.deck();
         if self.has_waiting_commits() && rest.height >= 2 * TEXT_HEIGHT && !deck.contains(&self.view.focus) {
             let (commits, below) = split_rows(rest, rest.height / 2);
             self.place_panel(Panel::Commits, commits);
             rest = below;
+        }
+
+        // The rule in words is usually short enough to leave room for the count of writes.
+        if self.front_panel(&deck) == Some(Panel::Words) && self.view.focus != Panel::Words {
+            let (words, below) = split_rows(rest, rule_text::needed_height(rest.width, self.model));
+            if below.height >= WRITES_HEIGHT {
+                self.place_panel(Panel::Words, words);
+                rest = below;
+            }
         }
         self.place_other_panels(rest);
     }
@@ -158,6 +176,14 @@ impl PaneAllocator<'_> {
 
     /// Gives all panels that have no pane this one, with a tab for each.
     fn place_other_panels(&mut self, area: Rect) {
+        let deck = self.deck();
+        if let Some(panel) = self.front_panel(&deck) {
+            self.panes.push(Pane { panel, area, deck });
+        }
+    }
+
+    /// The panels that have no pane, in the order of their tabs.
+    fn deck(&self) -> Vec<Panel> {
         let mut deck = self.unplaced_panels();
         // A recording has nobody to bring its verdict to the front.
         if self.model.verification.is_some() {
@@ -166,9 +192,7 @@ impl PaneAllocator<'_> {
         if !self.has_waiting_commits() {
             deck.sort_by_key(|panel| *panel == Panel::Commits);
         }
-        if let Some(panel) = self.front_panel(&deck) {
-            self.panes.push(Pane { panel, area, deck });
-        }
+        deck
     }
 
     /// Waiting commits matter more than any panel that the user hasn't asked for, except Patroni's countdown.
