@@ -13,7 +13,7 @@ cd "$(dirname "$0")"
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 71 48 54 61 66.4 69; do set -- "$@" --svg "${moment}s"; done
+for moment in 82 57 63 71 75.6 78; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.

@@ -131,7 +131,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     });
     terminal.command("thaw s1");
     terminal.until("no commit that waits", |s| {
-        (number_after(s, "… pending")? == 0 && number_after(s, "Commits waiting").is_none()).then_some(())
+        (!s.contains("… pending") && number_after(s, "Commits waiting").is_none()).then_some(())
     });
     terminal.keys(":");
     terminal.until_text(phrases::EMPTY_PROMPT);

@@ -51,22 +51,24 @@ fn save_animation(mut lab: Terminal) {
         frames.push(stable_picture(lab));
     };
 
-    take_frame(&lab, "20 writes/s");
+    // By then, the lab has measured the latency.
+    take_frame(&lab, "live 00:06");
     lab.keys("s");
     lab.until_text("Synchronous rule");
     lab.keys(RIGHT);
     take_frame(&lab, "must confirm while it is connected");
     lab.keys("\r");
-    take_frame(&lab, "potential");
+    take_frame(&lab, "Try 2/5");
     lab.command("freeze s1");
     take_frame(&lab, "Commits waiting: 4");
-    lab.command("kill p");
-    take_frame(&lab, "p is down");
     lab.command("thaw s1");
+    lab.until_text("Try 4/5");
+    lab.command("kill p");
+    take_frame(&lab, "Try 5/5");
     lab.command("failover");
     lab.until_text("tl 2");
     lab.command("verify");
-    take_frame(&lab, "every acknowledged write");
+    take_frame(&lab, "No guarantee");
 
     write(&replab_ui::animated_svg(&frames, &theme(), FRAME_S), "sandbox");
 }
@@ -88,7 +90,7 @@ fn pictures_of_the_main_screens() {
     menu.keys("q");
     menu.exit();
 
-    save_animation(start(&["up", "--standbys", "3"]));
+    save_animation(start(&["up"]));
 
     let mut lab = start(&["up"]);
     lab.until_text("streaming");

@@ -4,6 +4,7 @@ use std::process::{Command, Output};
 
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
+use crate::support::screen::text_number;
 use crate::support::terminal::Terminal;
 
 const NOWHERE: [(&str, &str); 2] = [("DOCKER_HOST", "unix:///nowhere"), ("PATH", "")];
@@ -62,7 +63,8 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.until_text(phrases::REPLAY_PLAYING);
 
     // Past the first mark, which is the chapter: marks within one second look the same here.
-    terminal.until("the clock to advance", |s| (clock(s)? >= 4).then_some(()));
+    let first_text = terminal.until("the first text", |s| text_number(s).and(clock(s)));
+    terminal.until("the clock to advance", |s| (clock(s)? > first_text).then_some(()));
     terminal.keys(" ");
     terminal.until_text(phrases::REPLAY_PAUSED);
 

@@ -226,14 +226,16 @@ impl StatusMessage {
 
     /// As many of its sentences and clauses as fit. The journal has the rest.
     fn clipped(&self, available: usize) -> Span<'static> {
-        let forms = [" … (see Journal)", " …"].map(|mark| prose::fitting_clauses(&self.text, mark, available));
-        let text = match forms.into_iter().find(|text| !text.is_empty()) {
-            Some(clauses) => clauses,
-            None if available >= MIN_CUT_SENTENCE_WIDTH => {
-                format!("{} …", prose::fitting_words(&self.text, available - 2))
-            }
-            None => String::new(),
-        };
+        const OFFER: &str = " (see Journal)";
+        let mut text = prose::fitting_clauses(&self.text, " …", available);
+        if text.is_empty() && available >= MIN_CUT_SENTENCE_WIDTH {
+            text = format!("{} …", prose::fitting_words(&self.text, available - 2));
+        }
+
+        let is_cut = !text.is_empty() && text != self.text;
+        if is_cut && prose::width(&text) + OFFER.len() <= available {
+            text += OFFER;
+        }
         Span::styled(text, self.style)
     }
 }

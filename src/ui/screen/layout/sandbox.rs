@@ -189,6 +189,9 @@ impl PaneAllocator<'_> {
         if self.model.verification.is_some() {
             deck.sort_by_key(|panel| *panel == Panel::Words);
         }
+        if self.model.nodes.len() == 1 {
+            deck.sort_by_key(|panel| *panel == Panel::Lag);
+        }
         if !self.has_waiting_commits() {
             deck.sort_by_key(|panel| *panel == Panel::Commits);
         }
