@@ -94,6 +94,7 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         model,
         view,
         status,
+        has_waiting_commits: model.has_blocked_commits(),
         terminal_rows: body.height.saturating_sub(1),
     };
     allocator.lay_out_body(body, area.height);
@@ -149,6 +150,7 @@ struct PaneAllocator<'a> {
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
+    has_waiting_commits: bool,
     terminal_rows: u16,
 }
 

@@ -270,6 +270,10 @@ impl From<Links> for Vec<((LinkEnd, LinkEnd), DirectionFaults)> {
 impl Links {
     /// The faults of the direction from one end to the other.
     pub fn direction_faults(&self, from: &LinkEnd, to: &LinkEnd) -> DirectionFaults {
+        // Each frame asks this hundreds of times, and building the key is the costly part.
+        if self.is_healthy() {
+            return DirectionFaults::default();
+        }
         self.0.get(&(from.clone(), to.clone())).copied().unwrap_or_default()
     }
 

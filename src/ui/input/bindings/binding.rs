@@ -183,7 +183,8 @@ impl KeyBinding {
             0 if has('c') && model.has_blocked_commits() => FIRST,
             0 if has('G') && model.shared.script.is_none() => FIRST,
             0 if has('j') && is_failed_primary() => FIRST,
-            _ if has('B') && model.shared.script.is_none() && !model.lab_faults().is_empty() => FIRST + 1,
+            _ if has('B') && model.lab_faults().is_empty() => 0,
+            _ if has('B') && model.shared.script.is_none() => FIRST + 1,
             _ if has('o') && is_failed_primary() => 0,
             hint => hint,
         }

@@ -75,7 +75,7 @@ impl PaneAllocator<'_> {
     /// Returns the area below it.
     fn place_writes_and_waiting_commits(&mut self, area: Rect) -> Rect {
         let needs_writes = !self.is_placed(Panel::Writes);
-        let needs_commits = self.has_waiting_commits();
+        let needs_commits = self.has_waiting_commits;
         let lines = match (needs_writes, needs_commits) {
             (_, true) => 8,
             (true, false) if self.model.verification.is_some() => 9,
@@ -150,7 +150,7 @@ impl PaneAllocator<'_> {
 
         // Waiting commits get a pane of their own, if there is room for two.
         let deck = self.deck();
-        if self.has_waiting_commits() && rest.height >= 2 * TEXT_HEIGHT && !deck.contains(&self.view.focus) {
+        if self.has_waiting_commits && rest.height >= 2 * TEXT_HEIGHT && !deck.contains(&self.view.focus) {
             let (commits, below) = split_rows(rest, rest.height / 2);
             self.place_panel(Panel::Commits, commits);
             rest = below;
@@ -192,7 +192,7 @@ impl PaneAllocator<'_> {
         if self.model.nodes.len() == 1 {
             deck.sort_by_key(|panel| *panel == Panel::Lag);
         }
-        if !self.has_waiting_commits() {
+        if !self.has_waiting_commits {
             deck.sort_by_key(|panel| *panel == Panel::Commits);
         }
         deck
@@ -206,14 +206,10 @@ impl PaneAllocator<'_> {
 
         let last = self.view.last_focused_panel(deck)?;
         let is_kept = last == Panel::Patroni || self.requested_panels().any(|panel| panel == last);
-        if !is_kept && deck.contains(&Panel::Commits) && self.has_waiting_commits() {
+        if !is_kept && deck.contains(&Panel::Commits) && self.has_waiting_commits {
             Some(Panel::Commits)
         } else {
             Some(last)
         }
-    }
-
-    fn has_waiting_commits(&self) -> bool {
-        !self.model.blocked_commits().is_empty()
     }
 }
