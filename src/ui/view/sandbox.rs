@@ -1,6 +1,6 @@
 //! How the view follows a running sandbox.
 
-use replab_model::cluster::command::Command;
+use replab_model::cluster::command::{Command, WorkloadCommand};
 use replab_model::cluster::journal::EntryKind;
 use replab_model::{Lab, LabStage};
 
@@ -33,9 +33,15 @@ impl View {
             self.dismiss_trace();
         }
 
-        if *command == Command::VERIFY {
-            self.bring_to_front(Panel::Writes);
-        }
+        let panel = match command {
+            Command::Trace(_) => Panel::Trace,
+            Command::Watch(_) => Panel::Rows,
+            Command::Compare(_) => Panel::Compared,
+            Command::Workload(WorkloadCommand::Readers(_)) => Panel::Reads,
+            _ if *command == Command::VERIFY => Panel::Writes,
+            _ => return,
+        };
+        self.bring_to_front(panel);
     }
 
     /// Puts the trace behind the other panels. Tab still reaches it.
