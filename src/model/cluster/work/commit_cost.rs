@@ -49,7 +49,7 @@ pub struct MeasuredEffect {
     pub change: SetupChange,
     pub before: Latency,
     pub after: Latency,
-    /// Whether the difference is too small to be told from the usual variation.
+    /// Whether the difference is within the usual variation.
     pub is_noise: bool,
 }
 
