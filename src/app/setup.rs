@@ -316,7 +316,7 @@ async fn fetch_if_necessary(
     } else {
         let name = client.name;
         let dir = dirs.cache.display();
-        let size = client.installed_size_mb();
+        let size = client.installed_size_mb(wanted);
         print_notice(
             common,
             &format!("no {wanted} here: {name} fetches it into {dir} (once; about {size} MB stay)"),

@@ -13,6 +13,8 @@ use super::clients::{PackageClient, run};
 use crate::Result;
 use crate::process::{ProcessErrorContext, Programs, directories, runtime_error};
 
+pub(super) mod next_release;
+
 /// The major version in each release, for a machine whose apt has no package lists, such as a new container.
 const RELEASES: [(&str, u32); 7] = [
     ("bullseye", 13),
@@ -154,11 +156,21 @@ impl Apt<'_> {
         self.run(&[&words, packages].concat()).await
     }
 
+    /// Loads the package lists first. A broken source is an error only if the others lack the packages.
+    async fn update_and_plan(&self, packages: &[&str]) -> Result<String> {
+        let updated = self.run(&["update"]).await;
+        self.plan(packages).await.map_err(|why| updated.err().unwrap_or(why))
+    }
+
     /// Downloads and unpacks packages, with those libraries of their `plan` that this machine lacks.
     async fn unpack(&self, packages: &[&str], plan: &str) -> Result<()> {
         let status = fs::read("/var/lib/dpkg/status").unwrap_or_default();
         let libraries = libraries_to_download(plan, &String::from_utf8_lossy(&status));
-        self.run(&[&["download"], packages, &libraries].concat()).await?;
+        self.download_and_extract(&[packages, &libraries].concat()).await
+    }
+
+    async fn download_and_extract(&self, packages: &[&str]) -> Result<()> {
+        self.run(&[&["download"], packages].concat()).await?;
 
         let work = self.work_dir();
         for package in fs::read_dir(work.join("archives")).failed(OPERATION)?.flatten() {
@@ -179,12 +191,7 @@ pub(super) async fn fetch_packages(
 ) -> Result<PathBuf> {
     let apt = Apt { client, lock, dir };
     apt.create_dirs()?;
-    let updated = apt.run(&["update"]).await;
-    let plan = match apt.plan(packages).await {
-        Ok(plan) => plan,
-        Err(why) => return Err(updated.err().unwrap_or(why)),
-    };
-
+    let plan = apt.update_and_plan(packages).await?;
     apt.unpack(packages, &plan).await?;
     Ok(ROOT.into())
 }

@@ -11,6 +11,7 @@ use replab_pg::versions::{FETCHABLE, VersionRequirement};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::timeout;
 
+use super::apt::next_release;
 use super::{OPERATION, apt};
 use crate::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
 use crate::{Result, install};
@@ -79,8 +80,12 @@ impl PackageClient {
     }
 
     /// Roughly how many megabytes a fetched installation takes.
-    pub fn installed_size_mb(&self) -> u32 {
-        if self.kind == PackageClientKind::Apt { 60 } else { 160 }
+    pub fn installed_size_mb(&self, wanted: VersionRequirement) -> u32 {
+        if self.is_apt() && !next_release::is_needed_for(wanted) {
+            60
+        } else {
+            160
+        }
     }
 
     /// Checks without the network whether the client has a wanted version. Returns an error if it hasn't, None if it
@@ -101,6 +106,9 @@ impl PackageClient {
             ));
         }
 
+        if next_release::is_needed_for(wanted) {
+            return Ok(None);
+        }
         apt::require_one_of(majors, wanted).map(|()| None)
     }
 
@@ -117,6 +125,7 @@ impl PackageClient {
                 let package = format!("postgresql={}", major_version_to_request(wanted));
                 self.download_from_conda_forge(lock, dir, &[&package]).await
             }
+            PackageClientKind::Apt if next_release::is_needed_for(wanted) => next_release::fetch(self, lock, dir).await,
             PackageClientKind::Apt => apt::fetch(self, lock, dir, wanted).await,
             PackageClientKind::Brew => Err(runtime_error(
                 OPERATION,
