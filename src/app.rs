@@ -149,6 +149,7 @@ async fn run(cli: Cli) -> Result<u8> {
             lesson,
             solution,
             seed,
+            autoplay,
             headless,
             reports,
             keep,
@@ -157,6 +158,7 @@ async fn run(cli: Cli) -> Result<u8> {
             let mode = RunMode {
                 reports,
                 keep,
+                autoplay,
                 ..RunMode::from_args(common, headless)
             };
             let course = common.open_course()?;
@@ -174,9 +176,17 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         CliCommand::Class {
             lessons,
+            lecture,
+            autoplay,
             length,
             headless,
-        } => class::run(common, &lessons, length, headless).await,
+        } => {
+            let mode = RunMode {
+                autoplay,
+                ..RunMode::from_args(common, headless)
+            };
+            class::run(common, &lessons, lecture, length, &mode).await
+        }
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
         CliCommand::Share { address, lab } => {
             let command_text = format!("{} {}", keys::SHARE, address.unwrap_or_default());

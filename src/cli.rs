@@ -62,6 +62,9 @@ pub enum CliCommand {
         /// --headless, 1.
         #[arg(long, value_name = "N")]
         seed: Option<u64>,
+        /// Start in autoplay, which shows each text for its reading time. Questions still wait for an answer.
+        #[arg(long, conflicts_with_all = ["headless", "hand_in"])]
+        autoplay: bool,
         /// Print plain lines, without the screen.
         #[arg(long)]
         headless: bool,
@@ -81,6 +84,12 @@ pub enum CliCommand {
         /// Lesson numbers, names or files; default: the course's own selection.
         #[arg(value_name = "LESSON")]
         lessons: Vec<String>,
+        /// Play the course's lecture. The built-in one explains how replication works, in 90 minutes.
+        #[arg(long, conflicts_with = "lessons")]
+        lecture: bool,
+        /// Start each lesson in autoplay, and open the next one when it ends. Questions still wait for an answer.
+        #[arg(long, conflicts_with = "headless")]
+        autoplay: bool,
         /// The length of the class, e.g. 90m; default: the sum of the lessons' lengths.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
         length: Option<Duration>,

@@ -37,6 +37,8 @@ pub struct RunMode {
     /// Files for the report; the extension of each selects its format.
     pub reports: Vec<PathBuf>,
     pub headless: bool,
+    /// Whether a lesson on the screen starts in autoplay.
+    pub autoplay: bool,
     /// Leave the servers running at exit.
     pub keep: bool,
     /// Only the tables of `compare` are printed.

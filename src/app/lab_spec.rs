@@ -133,7 +133,7 @@ impl LabSpec {
     }
 
     /// The lab's configuration, with the lesson's edition for this PostgreSQL major version. `interactive` is false for
-    /// autoplay.
+    /// a headless run.
     pub(super) fn to_lab_config(
         &self,
         common: &GlobalOptions,

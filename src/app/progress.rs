@@ -59,6 +59,15 @@ impl LessonCompletion {
     }
 }
 
+/// The lesson that the learner has worked on most recently.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LatestLesson {
+    /// [`CourseLesson::name`].
+    pub name: String,
+    /// Whether they reached its end, even if they skipped chapters.
+    pub is_over: bool,
+}
+
 /// The content of the progress file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CourseProgress {
@@ -74,6 +83,8 @@ pub struct CourseProgress {
     /// The variants of a drill that were played to the end, by the drill's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     variants_met: BTreeMap<String, BTreeSet<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<LatestLesson>,
 }
 
 impl Default for CourseProgress {
@@ -84,6 +95,7 @@ impl Default for CourseProgress {
             left_at: BTreeMap::new(),
             bookmarks: BTreeMap::new(),
             variants_met: BTreeMap::new(),
+            latest: None,
         }
     }
 }
@@ -178,6 +190,8 @@ pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<St
     let (mut shared, shared_warning) = load_or_warn(progress_dir(&BUILT_IN));
     shared.lessons.retain(|name, _| course.lesson_of(name).is_some());
     saved.lessons.extend(shared.lessons);
+    shared.bookmarks.retain(|name, _| course.lesson_of(name).is_some());
+    saved.bookmarks.extend(shared.bookmarks);
     (saved, warning.or(shared_warning))
 }
 
@@ -253,6 +267,11 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
     })
 }
 
+/// Records where "Continue the course" picks up. Returns the warning of [`load_progress_and_warning`].
+pub fn record_latest_lesson(course: &Course, latest: LatestLesson) -> io::Result<Option<String>> {
+    change_progress(&progress_dir(course)?, |progress| progress.latest = Some(latest))
+}
+
 /// Reads the file, changes it, and writes it back. Returns the warning of [`load_progress_and_warning`].
 fn change_progress(dir: &Path, change: impl FnOnce(&mut CourseProgress)) -> io::Result<Option<String>> {
     fs::create_dir_all(dir)?;
@@ -306,12 +325,14 @@ pub fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> 
     let mut bookmarks = saved.bookmarks_of(script, course).iter();
     bookmarks
         .find(|bookmark| bookmark.fits(script) && bookmark.has_work())
-        .cloned()
+        .map(|bookmark| bookmark.clone().adapted_to(script))
 }
 
 /// Only completed lessons of the course count: none that was aborted or had chapters skipped.
 fn counts_as_completed(script: &Script, course: &Course) -> bool {
-    !script.skipped && script.results.len() == script.steps.len() && course.lesson_of(&script.name).is_some()
+    script.skipped_texts.is_empty()
+        && script.results.len() == script.steps.len()
+        && course.lesson_of(&script.name).is_some()
 }
 
 #[cfg(test)]
@@ -435,7 +456,7 @@ mod tests {
             ..script("01-first-steps")
         };
         let skipped = Script {
-            skipped: true,
+            skipped_texts: [0].into(),
             ..script("01-first-steps")
         };
         let counts = |script: &Script| counts_as_completed(script, &replab_scenario::course::BUILT_IN);

@@ -97,6 +97,11 @@ pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> c
     error
 }
 
+/// The number of the lesson whose recording this error offers.
+pub fn offered_recording(error: &color_eyre::Report) -> Option<&'static str> {
+    error.downcast_ref::<NoRuntimeError>()?.recording
+}
+
 /// Finds the requested runtime. Its checks run as tasks of `probes`, which a cancelled caller awaits so that nothing is
 /// left behind.
 pub async fn find_runtime(

@@ -4,11 +4,12 @@ use color_eyre::eyre::Result;
 use replab_model::cluster::journal::Tone;
 use replab_ui::start_menu::MenuTarget;
 
+use self::recordings::Substitute;
 use super::cmd::{clean, replay};
 use super::headless::RunMode;
 use super::lab_spec::LabSpec;
 use super::share::Classroom;
-use super::{LabOutcome, NextScreen, open_labs_in_sequence, signals, terminal};
+use super::{LabOutcome, NextScreen, open_labs_in_sequence, setup, signals, terminal};
 use crate::cli::{CleanArgs, EarlyExit, GlobalOptions, exit};
 
 mod docker_choice;
@@ -24,23 +25,34 @@ pub(super) async fn run(common: &GlobalOptions, classroom: &Classroom) -> Result
         ..RunMode::from_args(common, false)
     };
     let mut notices = Vec::new();
+    let mut substitute: Option<Substitute> = None;
     loop {
         let common = &GlobalOptions {
             prefers_docker: docker_choice::load(),
             ..common.clone()
         };
-        let menu = menu::build(common, std::mem::take(&mut notices)).await?;
+        let mut menu = menu::build(common, std::mem::take(&mut notices)).await?;
+        if let Some(substitute) = &substitute {
+            menu.home.insert(0, substitute.entry.clone());
+        }
         let Some(chosen) =
             terminal::choose_from_start_menu(common, menu, &mut signals::install_shutdown_handlers()).await?
         else {
             return Ok(exit::OK);
         };
 
+        if let Some(substitute) = substitute.take()
+            && substitute.entry.target == chosen
+        {
+            substitute.move_past_lesson(&common.open_course()?);
+        }
+
         match open(common, chosen, &mode, &mut notices).await {
             Ok((_, NextScreen::Start)) => {}
             Ok((code, _)) => return Ok(code),
             Err(why) if why.is::<EarlyExit>() => return Err(why),
             Err(why) => {
+                substitute = setup::offered_recording(&why).and_then(Substitute::for_lesson);
                 for line in format!("{why:#}").lines() {
                     notices.push((Tone::Warn, line.trim().to_owned()));
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::{Lab, LabStage, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
@@ -135,6 +135,7 @@ pub async fn show_lab_until_quit(
         Some(script) if mode.class.is_none() => bookmark_to_resume(script, &course),
         _ => None,
     };
+    let mut must_start_autoplay = mode.autoplay;
 
     loop {
         if let Some(bookmark) = bookmark_to_offer.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
@@ -146,8 +147,15 @@ pub async fn show_lab_until_quit(
         // The earlier bookmark stays until the learner has decided.
         if bookmark_to_offer.is_none() && !live.is_offering_to_resume() {
             live.save_progress(&mut progress, &course);
+            if std::mem::take(&mut must_start_autoplay) {
+                live.session.handle_message(Msg::Play(Playback::Auto));
+            }
         }
-        live.screen.view.is_place_saved = progress.is_place_saved();
+        if mode.autoplay
+            && let Some(next) = live.next_lesson_in_autoplay()
+        {
+            return Ok(QuitMode::Next(next));
+        }
 
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
@@ -218,6 +226,19 @@ impl LiveScreen<'_> {
         if let Some(warning) = progress.record_position(&self.session.lab.shared, course, flush_recording) {
             self.screen.view.show_toast(Tone::Warn, warning);
         }
+        self.screen.view.saved_progress = progress.status;
+    }
+
+    /// The class's next lesson, once autoplay has finished this one and the presenter isn't looking at something else.
+    fn next_lesson_in_autoplay(&self) -> Option<String> {
+        let view = &self.screen.view;
+        let script = self.session.lab.shared.script.as_ref()?;
+        let has_finished = script.is_over() && script.results.iter().all(|result| result.ok);
+        let is_unattended = script.autoplay_since.is_some() && view.windows.is_empty() && self.past.is_none();
+        if !has_finished || !is_unattended {
+            return None;
+        }
+        view.class.as_ref()?.next.clone()
     }
 
     fn draw(&mut self) -> Result<()> {

@@ -36,8 +36,20 @@ pub struct Course {
     pub lessons: Vec<CourseLesson>,
     /// The sources of the lessons that `replab class` plays by default; never empty.
     pub class: Vec<String>,
+    /// The sources of the lessons that `replab class --lecture` plays; may be empty.
+    pub lecture: Vec<String>,
+    /// The core path; may be empty. No lesson is in two stages.
+    pub stages: Vec<Stage>,
     /// Whether its built-in lessons have the numbers and the progress that they have in the built-in course.
     pub extends_built_in: bool,
+}
+
+/// A section of the core path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stage {
+    pub title: String,
+    /// Indexes into [`Course::lessons`], in the order in which they are played.
+    pub lessons: Vec<usize>,
 }
 
 /// A lesson's position in a course.
@@ -172,8 +184,17 @@ impl Course {
 
     /// The lesson after the one with this source: the next of the core path if `core_only`, else the next of all.
     pub fn next_after(&self, source: &str, core_only: bool) -> Option<&CourseLesson> {
-        let mut later = self.lessons.iter().skip_while(|lesson| lesson.source != source).skip(1);
-        later.find(|lesson| lesson.is_core || !core_only)
+        let order: Vec<&CourseLesson> = if core_only {
+            self.stages.iter().flat_map(|stage| self.lessons_in(stage)).collect()
+        } else {
+            self.lessons.iter().collect()
+        };
+        order.into_iter().skip_while(|lesson| lesson.source != source).nth(1)
+    }
+
+    /// The lessons of one of this course's stages, in the stage's order.
+    pub fn lessons_in<'a>(&'a self, stage: &'a Stage) -> impl Iterator<Item = &'a CourseLesson> {
+        stage.lessons.iter().map(|at| &self.lessons[*at])
     }
 
     /// Whether the lesson with this source is on the core path.

@@ -299,7 +299,7 @@ impl StepSequence {
             show: question.show.clone(),
             // What the question points at is shown only after the fault.
             highlights: take(&mut question.highlights),
-            holds: question.holds.take(),
+            holds: take(&mut question.holds),
             ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
         };
 

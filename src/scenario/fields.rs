@@ -272,11 +272,33 @@ pub static COURSE: TableSchema = TableSchema {
             "the lessons that `replab class` plays by default",
         ),
         optional_field(
+            "lecture",
+            FieldKind::Texts,
+            "the lessons that `replab class --lecture` plays",
+        ),
+        optional_field(
             "extends_built_in",
             FieldKind::Flag,
             "whether built-in lessons keep their numbers and their progress",
         ),
         optional_field("part", FieldKind::Tables(&PART), "the parts, in order"),
+        optional_field(
+            "stage",
+            FieldKind::Tables(&STAGE),
+            "the stages of the core path, in order",
+        ),
+    ],
+};
+
+static STAGE: TableSchema = TableSchema {
+    what: "a stage",
+    fields: &[
+        required_field("title", FieldKind::Text, "what it teaches"),
+        required_field(
+            "lessons",
+            FieldKind::Texts,
+            "lessons from the parts, in the order to play them",
+        ),
     ],
 };
 
@@ -632,8 +654,8 @@ pub static STEP: TableSchema = TableSchema {
         action_specific_field(
             &["observe", "ask"],
             "holds",
-            FieldKind::Text,
-            "a condition that must hold while the text is read; for ask: while the answer is read",
+            FieldKind::Texts,
+            "one or more conditions that must hold while the text is read; for ask: while the answer is read",
         ),
         action_specific_field(
             &["do"],

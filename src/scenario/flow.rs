@@ -48,26 +48,6 @@ pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [Span
     for spanned in steps.iter_mut() {
         checker.check_step(spanned);
     }
-
-    check_learner_has_action(reader, steps);
-}
-
-/// Warns if a lesson has actions but leaves none of them to the learner.
-fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) {
-    let has_text = steps.iter().any(|spanned| spanned.step.is_text());
-    let is_left_to_learner =
-        |spanned: &SpannedStep| spanned.step.by_learner || matches!(spanned.step.kind, StepKind::Task(_));
-    if !has_text || steps.iter().any(is_left_to_learner) {
-        return;
-    }
-
-    if let Some(first) = steps
-        .iter()
-        .find(|spanned| matches!(spanned.step.kind, StepKind::Do(_)))
-    {
-        let text = "no action is left to the learner: add you = true to the `do` that matters most";
-        reader.warning(first.span.clone(), text);
-    }
 }
 
 /// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it
@@ -142,8 +122,8 @@ impl FlowChecker<'_, '_> {
             self.since_wait = Some(self.run.after_any_action());
         }
 
-        if let Some(condition) = &spanned.step.holds {
-            self.check_condition(condition, &spanned.text_spans.holds);
+        for (condition, span) in spanned.step.holds.iter().zip(&spanned.text_spans.holds) {
+            self.check_condition(condition, span);
             self.assume_condition_holds(condition);
         }
 

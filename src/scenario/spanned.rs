@@ -45,7 +45,7 @@ impl SpannedStep {
 pub struct TextSpans {
     pub at: Vec<Span>,
     pub show: Vec<Span>,
-    pub holds: Span,
+    pub holds: Vec<Span>,
     /// The position of each condition of `done` or `forbid`, and then of `feedback`.
     pub conditions: Vec<Span>,
     /// The position of the node of each query, and then of each query of `feedback`.

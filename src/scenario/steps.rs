@@ -281,7 +281,6 @@ impl StepParser<'_, '_> {
             } else {
                 None
             },
-            holds: self.parse_field("holds"),
             by_learner: table.flag("you"),
             tool: self.expanded_string("tool"),
             is_solution: table.has("solution"),
@@ -292,10 +291,9 @@ impl StepParser<'_, '_> {
             ..Step::new(name, kind)
         };
 
-        let mut text_spans = TextSpans {
-            holds: table.text("holds").map_or(0..0, |text| text.span),
-            ..TextSpans::default()
-        };
+        let mut text_spans = TextSpans::default();
+        let holds = self.expanded_texts("holds");
+        (step.holds, text_spans.holds) = self.parse_texts(holds);
         self.parse_target_state(&mut step, &mut text_spans, &span);
 
         let at = self.expanded_texts("at");

@@ -23,6 +23,7 @@ pub mod input;
 pub mod next_lesson;
 pub mod panels;
 pub mod past;
+pub mod saved_progress;
 mod screen;
 pub mod start_menu;
 pub mod suggestions;

@@ -2,6 +2,7 @@
 
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_scenario::course::Stage;
 
 use crate::windows::input_line::InputLine;
 
@@ -10,10 +11,12 @@ mod list;
 mod preview;
 mod progress;
 mod screen;
+mod search;
 
 pub(crate) use input::KEYS;
 pub use input::StartIntent;
 pub use screen::render;
+pub use search::LessonText;
 
 /// The sign of a lesson on the core path.
 pub const CORE_MARK: &str = "◆";
@@ -52,6 +55,7 @@ pub struct MenuEntry {
     pub number: Option<u32>,
     pub title: String,
     pub summary: String,
+    pub text: LessonText,
     /// The command line that opens the same thing.
     pub command: Option<String>,
     /// The servers that it starts with.
@@ -78,6 +82,7 @@ impl MenuEntry {
             number: None,
             title: title.into(),
             summary: summary.into(),
+            text: LessonText::default(),
             command: None,
             cluster: None,
             minutes: None,
@@ -98,12 +103,13 @@ impl MenuEntry {
     pub fn number_label(&self) -> String {
         self.number.map_or(String::new(), |number| format!("{number:02}"))
     }
+}
 
-    /// How many of these lower-case words are in its number, title, summary or heading.
-    fn count_matches(&self, words: &[&str]) -> usize {
-        let text = format!("{} {} {} {}", self.number_label(), self.title, self.summary, self.group).to_lowercase();
-        words.iter().filter(|word| text.contains(**word)).count()
-    }
+/// The lesson that the learner has worked on most recently, as an index into [`StartMenu::lessons`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Latest {
+    Left(usize),
+    Finished(usize),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,6 +128,9 @@ pub struct StartMenu {
     pub sandboxes: Vec<MenuEntry>,
     /// In the course's order.
     pub lessons: Vec<MenuEntry>,
+    /// The core path, with indexes into `lessons`.
+    pub stages: Vec<Stage>,
+    pub latest: Option<Latest>,
     pub recordings: Vec<MenuEntry>,
 
     pub page: Page,
@@ -144,23 +153,13 @@ impl StartMenu {
         }
     }
 
-    /// The entries of the current page. During a search, those that match the most words: "disk full" must find the
-    /// lessons about a disk that is "filling up".
+    /// The entries of the current page. During a search, those that match, with the best match first.
     pub fn visible_entries(&self) -> Vec<&MenuEntry> {
-        let mut entries = self.entries_of(self.page);
-        let query = self
-            .search
-            .as_ref()
-            .map_or(String::new(), |search| search.text.to_lowercase());
-        let words: Vec<&str> = query.split_whitespace().collect();
-        if !words.is_empty() {
-            let most = entries
-                .iter()
-                .map(|entry| entry.count_matches(&words))
-                .fold(1, usize::max);
-            entries.retain(|entry| entry.count_matches(&words) == most);
+        let entries = self.entries_of(self.page);
+        match &self.search {
+            Some(query) => search::find(entries, &query.text),
+            None => entries,
         }
-        entries
     }
 
     /// None if nothing matches the search.
@@ -168,11 +167,28 @@ impl StartMenu {
         self.visible_entries().get(self.selected).copied()
     }
 
-    /// The first lesson that hasn't been played and can be played here. Those of the core path come first.
+    /// The lesson that the learner has last left, or else the next unplayed one that can be played here. Those of the
+    /// core path come first.
     pub fn next_lesson(&self) -> Option<&MenuEntry> {
-        let core_path = self.lessons.iter().filter(|lesson| lesson.is_core);
-        core_path
-            .chain(&self.lessons)
-            .find(|lesson| !lesson.is_played() && lesson.missing.is_none())
+        let mut path: Vec<usize> = self.stages.iter().flat_map(|stage| stage.lessons.clone()).collect();
+        if path.is_empty() {
+            path.extend(0..self.lessons.len());
+        }
+        if let Some(position) = path.iter().position(|at| self.latest == Some(Latest::Finished(*at))) {
+            path.rotate_left(position + 1);
+        }
+
+        let unfinished = match self.latest {
+            Some(Latest::Left(at)) => self.lessons.get(at),
+            Some(Latest::Finished(_)) => None,
+            // The progress files of earlier releases have only bookmarks.
+            None => self.lessons.iter().find(|lesson| lesson.is_started),
+        };
+        let in_order = path.into_iter().map(|at| &self.lessons[at]).chain(&self.lessons);
+        let unplayed = in_order.filter(|lesson| !lesson.is_played());
+        unfinished
+            .into_iter()
+            .chain(unplayed)
+            .find(|lesson| lesson.missing.is_none())
     }
 }

@@ -18,6 +18,7 @@ use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
 use crate::panels::shell::ShellPane;
+use crate::saved_progress::SavedProgress;
 use crate::suggestions::Suggestions;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::windows::input_line::InputLine;
@@ -290,8 +291,7 @@ pub struct View {
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
     pub next_lesson: NextLesson,
-    /// Whether the lesson can be resumed at its current chapter after quitting.
-    pub is_place_saved: bool,
+    pub saved_progress: SavedProgress,
     /// The lesson's step at which `y` last copied a command, and the index of that command.
     pub copied_command: Option<(usize, usize)>,
     /// The audience, while the lab is shared.

@@ -14,6 +14,7 @@ mod leftovers;
 mod lessons;
 mod repair_test;
 mod sandboxes;
+mod self_study;
 mod shell_pane;
 mod stalled;
 mod start_screen;

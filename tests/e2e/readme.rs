@@ -1,4 +1,4 @@
-//! The commands of the README, the tutorial and docs/reference/commands.md, verbatim.
+//! The commands of the README, the tutorial, the playback guide and docs/reference/commands.md, verbatim.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +11,8 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::patroni::INSTALLED;
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
+
+const PLAYBACK_GUIDE: &str = "docs/teaching/playback.md";
 
 fn read(page: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
@@ -111,12 +113,13 @@ fn documented_commands_parse() {
 }
 
 #[lab_test]
-fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
+fn tutorial_as_a_script_blocks_commits_then_loses_writes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
 
-    let blocks = blocks("docs/learning/tutorial.md");
+    let blocks = blocks(PLAYBACK_GUIDE);
+    let blocks = blocks.last_chunk::<2>().unwrap();
     let options = command(&blocks[0])
         .strip_prefix("replab up ")
         .expect("the tutorial starts the sandbox");
@@ -150,8 +153,89 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
     );
     assert!(verdicts[0].contains(", 0 missing"), "{verdicts:?}");
     assert!(
-        verdicts.last().unwrap().contains("10 acknowledged writes are lost"),
+        verdicts.last().unwrap().contains("100 acknowledged writes are lost"),
         "{verdicts:?}"
     );
     assert_eq!(lab.terminate(Signal::INT), Some(130));
+}
+
+/// Starts a documented command whose words need no quoting.
+fn start(env: &TestEnv, line: &str) -> Terminal {
+    let words: Vec<&str> = command(line).split(' ').skip(1).collect();
+    Terminal::start(env, &words, (80, 24))
+}
+
+#[lab_test(short)]
+fn tutorial_shows_what_it_promises_after_each_key() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let page = "docs/learning/tutorial.md";
+    let mut terminal = start(&env, &blocks(page)[0]);
+    terminal.until_text(phrases::LIVE);
+
+    let text = read(page);
+    let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("| `")).collect();
+    assert!(rows.len() > 10);
+    for row in rows {
+        let quoted: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
+        let (expected, keys) = quoted.split_last().unwrap();
+        terminal.keys(&keys.concat().replace('↑', "\x1b[A").replace('↓', "\x1b[B"));
+        terminal.until_text(expected);
+    }
+    pty::leave(&env, &mut terminal);
+}
+
+#[lab_test(short)]
+fn playback_guide_leads_from_the_sandbox_to_slides() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    std::env::set_current_dir(env.path()).unwrap();
+    let [improvise, export, check, play, in_ci, slides, ..] = &blocks(PLAYBACK_GUIDE)[..] else {
+        panic!("the guide has lost a step");
+    };
+    let run = |block: &str| {
+        for line in block.lines() {
+            let mut terminal = start(&env, line);
+            assert_eq!(terminal.exit(), 0, "{line}: {}", terminal.text());
+        }
+    };
+    let commands = || {
+        let steps = replab_scenario::load("./talk.toml").unwrap().script.steps;
+        steps
+            .iter()
+            .flat_map(|step| step.commands().to_vec())
+            .collect::<Vec<_>>()
+    };
+
+    let mut terminal = start(&env, improvise);
+    for (text, keys) in [
+        (phrases::LIVE, "S"),
+        ("FIRST 1 (s1)", "\x1b[Bf"),
+        (phrases::S1_FROZEN, "f"),
+    ] {
+        terminal.until_text(text);
+        terminal.keys(keys);
+    }
+    terminal.until_no(phrases::S1_FROZEN);
+    pty::leave(&env, &mut terminal);
+    run(export);
+    let exported = commands();
+
+    let guide = read(PLAYBACK_GUIDE);
+    let narrated = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
+    std::fs::write("talk.toml", narrated).unwrap();
+    assert_eq!(commands(), exported[..3]);
+    assert_eq!(replab_scenario::check("talk.toml", narrated).count_summary(), None);
+    run(check);
+
+    let mut terminal = start(&env, play);
+    terminal.until_text(phrases::FINISHED);
+    pty::leave(&env, &mut terminal);
+    run(in_ci);
+    run(slides);
+    for file in ["junit.xml", "slide.svg", "talk.html", "talk.cast"] {
+        assert!(std::fs::read_to_string(file).unwrap().contains("s1"), "{file}");
+    }
 }

@@ -329,3 +329,27 @@ fn a_subscription_by_hand_is_drawn_with_its_state() {
     let dropped = drawn_at("sql b INSERT");
     assert!(!dropped.contains("━▶") && !dropped.contains("━✖"), "{dropped}");
 }
+
+/// The recorded Patroni demotes the old leader, while the lesson is held at the learner's turn.
+#[test]
+fn patronis_switchover_is_not_the_learners_mistake() {
+    let recording = fs::read(format!("{}/tests/recordings/64-the-leader-key.replab", crate::ROOT)).unwrap();
+    let mut lab = Lab::default();
+    let mut has_seen_stop = false;
+    for (now, msg) in messages(&recording) {
+        update(&mut lab, now, msg);
+        let script = lab.shared.script.as_mut().unwrap();
+        if !script.current_step().is_some_and(Step::runs_shell) {
+            continue;
+        }
+
+        if !script.interactive {
+            script.interactive = true;
+            script.learner_acted = true;
+            script.progress = replab_model::lessons::script::StepProgress::AwaitingLearner(now);
+        }
+        assert_eq!(script.mistake, None);
+        has_seen_stop |= lab.first_group().nodes.iter().any(replab_model::Node::is_down);
+    }
+    assert!(has_seen_stop);
+}

@@ -21,18 +21,44 @@ fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
 }
 
 #[test]
-fn the_core_path_is_short_and_plays_on_every_version() {
-    let core: Vec<_> = BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core).collect();
-    assert!((8..=13).contains(&core.len()) && core[0].number == 1, "{core:?}");
-    for lesson in core {
-        assert!(
-            replab_scenario::load(&lesson.source)
-                .unwrap()
-                .requires
-                .is_none_or(|major| major <= 15),
-            "{}",
-            lesson.name
-        );
+fn each_stage_takes_about_two_hours_and_the_lecture_ninety_minutes() {
+    let minutes = |source: &String| replab_scenario::load(source).unwrap().minutes.unwrap();
+    for stage in &BUILT_IN.stages {
+        let total: u32 = BUILT_IN.lessons_in(stage).map(|lesson| minutes(&lesson.source)).sum();
+        assert!((90..=130).contains(&total), "{}: {total}", stage.title);
+    }
+    assert_eq!(BUILT_IN.lecture.iter().map(minutes).sum::<u32>(), 90);
+}
+
+#[test]
+fn a_core_lesson_plays_on_every_version_or_has_a_recording() {
+    for lesson in BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core) {
+        let requires = replab_scenario::load(&lesson.source).unwrap().requires;
+        let recording = replab_recording::shipped::find_shipped_recording(&lesson.source);
+        assert!(requires <= Some(15) || recording.is_some(), "{}", lesson.name);
+    }
+}
+
+#[test]
+fn stages_have_their_own_order_and_core_has_that_of_the_parts() {
+    for (head, expected) in [
+        ("core = ['03', '01']", Some(vec![vec![0, 2]])),
+        (
+            "stage = [{ title = 'S', lessons = ['03', '01'] }]",
+            Some(vec![vec![2, 0]]),
+        ),
+        (
+            "core = ['02', '03']\nstage = [{ title = 'S', lessons = '03' }]",
+            Some(vec![vec![2], vec![1]]),
+        ),
+        ("stage = [{ title = 'S', lessons = ['03', '03'] }]", None),
+        ("stage = [{ title = 'S', lessons = '04' }]", None),
+    ] {
+        let dir = folder(&[], &one_part(head, "'01', '02', '03'"));
+        let stages = Course::open(dir.path())
+            .ok()
+            .map(|course| course.stages.into_iter().map(|stage| stage.lessons).collect());
+        assert_eq!(stages, expected, "{head}");
     }
 }
 
@@ -45,7 +71,7 @@ fn the_next_lesson_follows_the_parts_or_the_core_path() {
     };
 
     assert_eq!(
-        [next("08", false), next("08", true), next("33", false)],
+        [next("08", false), next("32", true), next("33", false)],
         [Some(9), Some(20), Some(27)]
     );
     assert_eq!(

@@ -18,7 +18,7 @@ use replab_model::cluster::command::action::Action;
 use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::lessons::script::StepProgress;
+use replab_model::lessons::script::{Step, StepProgress};
 
 use crate::support::journal::HasJournal as _;
 use crate::support::lesson_lab::{Lab, name};
@@ -203,10 +203,13 @@ fn jumps_are_relative_to_the_pending_target() {
     );
     lab.up(id.0);
     assert_eq!((lab.script().at, lab.script().jump.is_none()), (5, true));
-    assert!(lab.script().skipped, "what was jumped over was not played");
+    assert!(
+        !lab.script().skipped_texts.is_empty(),
+        "what was jumped over was not played"
+    );
     lab.key(Playback::Restart);
     lab.complete_reset();
-    assert!(!lab.script().skipped && lab.script().at == 0);
+    assert!(lab.script().skipped_texts.is_empty() && lab.script().at == 0);
 }
 
 #[test]
@@ -222,7 +225,7 @@ fn back_and_forward_skips_nothing_and_keeps_answers() {
     }
 
     lab.key(Playback::Next);
-    assert!(lab.script().is_over() && !lab.script().skipped);
+    assert!(lab.script().is_over() && lab.script().skipped_texts.is_empty());
     assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
     lab.key(Playback::Restart);
     lab.complete_reset();
@@ -248,7 +251,10 @@ fn aborted_lesson_stays_at_the_failed_step() {
         (0, Some(4))
     );
     lab.key(Playback::Jump(2));
-    assert!(lab.script().skipped, "chapters that were never come to");
+    assert!(
+        !lab.script().skipped_texts.is_empty(),
+        "chapters that were never come to"
+    );
 }
 
 /// After a failed action the following texts would be untrue: the lesson stops, says so, and never shows them.
@@ -387,7 +393,7 @@ fn back_goes_to_chapter_start_then_previous_chapter() {
     );
     lab.key(Playback::Next);
     lab.key(Playback::Next);
-    assert!(lab.script().is_over() && !lab.script().skipped);
+    assert!(lab.script().is_over() && lab.script().skipped_texts.is_empty());
     assert_eq!(lab.script().previous_chapter(), 5);
 }
 
@@ -433,4 +439,17 @@ fn lesson_resumes_where_it_was_left() {
     lab.key(Playback::Leave);
     lab.key(Playback::Return);
     assert!(lab.script().is_over(), "one that is over can be read once more");
+}
+
+#[test]
+fn a_text_waits_for_all_its_conditions() {
+    let steps = r#"step = [{ observe = "Look", holds = ["state(p) = running", "state(s1) = frozen"] }]"#;
+    let mut lab = Lab::live(steps, true);
+    lab.wait(3_000);
+    assert!(matches!(lab.script().progress, StepProgress::Watching { .. }));
+    lab.frozen("s1");
+    assert!(matches!(lab.script().progress, StepProgress::Reading(_)));
+
+    let stored = serde_json::to_string(&lab.script().steps).unwrap();
+    assert_eq!(serde_json::from_str::<Vec<Step>>(&stored).unwrap(), lab.script().steps);
 }

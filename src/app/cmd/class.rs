@@ -16,7 +16,13 @@ const DEFAULT_MINUTES: u32 = 10;
 
 /// Opens the lessons one after another, and prints the votes and the list of pairs at the end.
 /// `length` is the total time; without it, each lesson takes as long as its file says.
-pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
+pub async fn run(
+    common: &GlobalOptions,
+    lessons: &[String],
+    is_lecture: bool,
+    length: Option<Duration>,
+    mode: &RunMode,
+) -> Result<u8> {
     if common.record.is_some() {
         let why = "--record names one file, but a class has many labs. Omit --record; each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
@@ -27,7 +33,12 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         .iter()
         .map(|name| course.resolve(name))
         .collect::<Result<Vec<_>, _>>()?;
-    let lessons = if named.is_empty() { course.class } else { named };
+    let planned = if is_lecture { course.lecture } else { course.class };
+    let lessons = if named.is_empty() { planned } else { named };
+    if lessons.is_empty() {
+        let why = "this course has no lecture: add `lecture = [...]` to its course.toml, or omit --lecture";
+        bail!(UsageError(why.to_owned()));
+    }
 
     // Reject an unreadable lesson now rather than in the middle of the class.
     let load = |name: &str| replab_scenario::load_with(name, replab_scenario::Edition::default(), common.consent());
@@ -40,11 +51,10 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         .map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
     let lessons: Vec<(String, u64)> = lessons.into_iter().zip(minutes).collect();
 
-    let mode = RunMode::from_args(common, headless);
     mode.classroom
         .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
 
-    let played = play_lessons(common, &mode, &lessons, length).await;
+    let played = play_lessons(common, mode, &lessons, length).await;
     if !mode.is_silent() {
         // A terminal that was closed must not change the exit code.
         let _ = print(&mode.classroom.summary());

@@ -2,7 +2,7 @@
 
 use color_eyre::eyre::Result;
 use replab_model::lessons::script::Script;
-use replab_model::vocabulary::text::escape_keeping_newlines;
+use replab_model::vocabulary::text::{escape_keeping_newlines, joined};
 use replab_recording::{Header, shipped};
 use replab_scenario::Scenario;
 use replab_scenario::course::CourseLesson;
@@ -176,14 +176,12 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
             );
         }
 
-        let core: Vec<String> = course
-            .lessons
-            .iter()
-            .filter(|l| l.is_core)
-            .map(|l| format!("{:02}", l.number))
-            .collect();
-        if !core.is_empty() {
-            text += &format!("{CORE_MARK} The core path, to play first: {}\n", core.join(", "));
+        if !course.stages.is_empty() {
+            text += "If you are new to the subject, play these lessons first:\n";
+        }
+        for stage in &course.stages {
+            let numbers = course.lessons_in(stage).map(|lesson| format!("{:02}", lesson.number));
+            text += &format!("{CORE_MARK} {}: {}\n", stage.title, joined(numbers, ", "));
         }
         if let Some(gap) = &gap {
             text += &format!("{}: {}\n", gap.summary(&files), gap.hint);

@@ -4,10 +4,14 @@ use std::io;
 use std::path::Path;
 
 use replab_model::Shared;
-use replab_model::lessons::script::{Bookmark, Script};
+use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_scenario::course::Course;
+use replab_ui::saved_progress::SavedProgress;
 
-use super::{can_be_resumed, change_progress, counts_as_completed, key_of, progress_dir_of, record_completion};
+use super::{
+    LatestLesson, can_be_resumed, change_progress, counts_as_completed, key_of, progress_dir_of, record_completion,
+    record_latest_lesson,
+};
 
 /// How far the lesson on the screen has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +49,9 @@ impl Position {
 pub struct ProgressTracker {
     saved: Position,
     has_save_failed: bool,
+    latest: Option<LatestLesson>,
+    /// What the screen tells the learner.
+    pub status: SavedProgress,
     /// Whether the drill that has ended has a cause that the learner hasn't met.
     pub has_another_cause: bool,
 }
@@ -56,20 +63,39 @@ impl ProgressTracker {
             .lesson()
             .filter(|script| script.interactive && script.jump.is_none())?;
         let position = Position::of(script, &lab.lab, course);
-        if position == self.saved {
-            return None;
+        let latest = latest_lesson(script, &position, course);
+
+        let mut warning = None;
+        if position != self.saved {
+            before_saving();
+            self.saved = position;
+            let recorded = progress_dir_of(script, course).and_then(|dir| self.save(&dir, script, course));
+            self.has_save_failed = recorded.is_err();
+            warning = warning_of(recorded);
+        }
+        if let Some(latest) = latest
+            && self.latest.as_ref() != Some(&latest)
+        {
+            self.latest = Some(latest.clone());
+            warning = warning.or(warning_of(record_latest_lesson(course, latest)));
         }
 
-        before_saving();
-        self.saved = position;
-        let recorded = progress_dir_of(script, course).and_then(|dir| self.save(&dir, script, course));
-        self.has_save_failed = recorded.is_err();
-        recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
+        self.status = self.status_of(script, course);
+        warning
     }
 
-    /// Whether the lesson could be resumed if the learner quit now.
-    pub fn is_place_saved(&self) -> bool {
-        matches!(&self.saved, Position::Unfinished(bookmark) if bookmark.has_work()) && !self.has_save_failed
+    fn status_of(&self, script: &Script, course: &Course) -> SavedProgress {
+        let has_tick_to_earn = course.lesson_of(&script.name).is_some();
+        match &self.saved {
+            _ if self.has_save_failed => SavedProgress::Failed,
+            Position::End if has_tick_to_earn && !script.skipped_texts.is_empty() => SavedProgress::Incomplete,
+            Position::End => SavedProgress::NothingToReport,
+            Position::Unfinished(bookmark) if bookmark.has_work() => {
+                SavedProgress::ResumesAt(script.step_of_bookmark(bookmark))
+            }
+            _ if can_be_resumed(script, course) && script.drill.is_none() => SavedProgress::NothingYet,
+            _ => SavedProgress::NothingToReport,
+        }
     }
 
     fn save(&mut self, dir: &Path, script: &Script, course: &Course) -> io::Result<Option<String>> {
@@ -99,4 +125,18 @@ impl ProgressTracker {
         }
         Ok(warning)
     }
+}
+
+/// None for a lesson outside the course, and for a mere glance at a lesson's first text.
+fn latest_lesson(script: &Script, position: &Position, course: &Course) -> Option<LatestLesson> {
+    let lesson = course.lesson_of(&script.name)?;
+    let has_passed_text = script.steps.iter().take(script.at).any(Step::is_text);
+    has_passed_text.then(|| LatestLesson {
+        name: lesson.name.clone(),
+        is_over: *position == Position::End,
+    })
+}
+
+fn warning_of(recorded: io::Result<Option<String>>) -> Option<String> {
+    recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
 }

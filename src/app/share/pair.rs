@@ -119,8 +119,8 @@ impl PairReporter {
         }
 
         // A jump makes the lab complete the goals that it passes.
-        progress.saw_solution |=
-            script.showing_solution || (reached > 0 && script.skipped && progress.commands.is_empty());
+        progress.saw_solution |= script.showing_solution
+            || (reached > 0 && !script.skipped_texts.is_empty() && progress.commands.is_empty());
 
         let (text_number, _) = script.page_number_and_total();
         progress.text = text_number;

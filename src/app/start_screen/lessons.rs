@@ -2,7 +2,7 @@
 
 use replab_scenario::Scenario;
 use replab_scenario::course::{Course, CourseLesson};
-use replab_ui::start_menu::{MenuEntry, MenuTarget};
+use replab_ui::start_menu::{Latest, LessonText, MenuEntry, MenuTarget};
 
 use crate::app::cmd::list::recording_number;
 use crate::app::progress::{CourseProgress, LessonCompletion};
@@ -31,6 +31,7 @@ impl CourseStatus<'_> {
         let mut entry = MenuEntry {
             group: lesson.part_heading(),
             number: Some(lesson.number),
+            text: LessonText::of(script),
             command: Some(format!("replab {}", self.course.play_arguments(&lesson.source))),
             cluster: Some(file.topology.clone()),
             minutes: file.minutes,
@@ -60,6 +61,20 @@ impl CourseStatus<'_> {
             entry.summary += " Enter shows its recording.";
         }
         entry
+    }
+
+    pub fn latest(&self) -> Option<Latest> {
+        let latest = self.progress.latest.as_ref()?;
+        let index = self
+            .course
+            .lessons
+            .iter()
+            .position(|lesson| lesson.name == latest.name)?;
+        Some(if latest.is_over {
+            Latest::Finished(index)
+        } else {
+            Latest::Left(index)
+        })
     }
 
     /// A sentence about the unplayed lesson that is due next. The list of lessons has the other due dates.

@@ -53,6 +53,8 @@ pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>
     }
 
     let mut menu = StartMenu {
+        latest: status.latest(),
+        stages: course.stages,
         course: course.dir.is_some().then_some(course.title),
         machine: runtime.machine,
         notes,
@@ -120,11 +122,14 @@ fn first_choices(menu: &StartMenu, can_run_labs: bool) -> Vec<MenuEntry> {
 fn next_lesson_entry(menu: &StartMenu) -> Option<MenuEntry> {
     let next = menu.next_lesson()?;
     let name = format!("lesson {}: {}", next.number_label(), next.title);
-    let has_begun = menu
-        .lessons
-        .iter()
-        .any(|lesson| lesson.is_played() || lesson.is_started);
-    let (title, summary) = if has_begun {
+    let has_begun = menu.latest.is_some()
+        || menu
+            .lessons
+            .iter()
+            .any(|lesson| lesson.is_played() || lesson.is_started);
+    let (title, summary) = if next.is_started {
+        ("Continue the course", format!("Resume {name}"))
+    } else if has_begun {
         ("Continue the course", format!("Next is {name}"))
     } else {
         ("Start the course", format!("Learn step by step, beginning with {name}"))

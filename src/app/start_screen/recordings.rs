@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use replab_recording::shipped::DEMO_NAME;
+use replab_scenario::course::{BUILT_IN, Course};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 
 use crate::app::cmd::list::{recorded_lessons, title_of};
+use crate::app::progress::{self, LatestLesson};
 use crate::app::{paths, recorder};
 
 pub(super) fn demo() -> MenuEntry {
@@ -52,5 +54,34 @@ pub fn built_in_menu() -> StartMenu {
         page: Page::Recordings,
         recordings: built_in().collect(),
         ..StartMenu::default()
+    }
+}
+
+/// The recording that is offered after a lesson has failed to start, for example because PostgreSQL couldn't be fetched.
+pub(super) struct Substitute {
+    pub entry: MenuEntry,
+    lesson: String,
+}
+
+impl Substitute {
+    pub fn for_lesson(number: &str) -> Option<Self> {
+        let lesson = BUILT_IN.find(number)?.name.clone();
+        let entry = MenuEntry::new(
+            MenuTarget::Recording(lesson.clone()),
+            format!("Watch lesson {number} as a recording"),
+            "The lesson couldn't start here, but its recording needs no servers.",
+        );
+        Some(Self { entry, lesson })
+    }
+
+    /// Lets the course continue with the next lesson. This one gets no tick.
+    pub fn move_past_lesson(self, course: &Course) {
+        let latest = LatestLesson {
+            name: self.lesson,
+            is_over: true,
+        };
+        if let Err(error) = progress::record_latest_lesson(course, latest) {
+            tracing::warn!(%error, "the start screen will offer the same lesson again");
+        }
     }
 }

@@ -121,7 +121,8 @@ fn describe_new_cause(model: Model, finding: &Finding, record: &mut OngoingSympt
         None
     };
     let is_expected = model.follows_from_fault(finding);
-    if is_expected {
+    // When a rule releases its commits, the clients' last report still shows them waiting, seemingly without a cause.
+    if is_expected || is_blocked_by_rule(finding) {
         record.expected_at = Some(now);
     }
 
@@ -181,8 +182,7 @@ fn has_own_event(finding: &Finding) -> bool {
         return LOGGED.contains(&finding.symptom);
     }
 
-    let is_blocked_commit = finding.symptom == Symptom::CommitsWait && finding.cause == Cause::Rule;
-    is_blocked_commit
+    is_blocked_by_rule(finding)
         || matches!(
             finding.cause,
             Cause::ShutDown(_)
@@ -194,6 +194,10 @@ fn has_own_event(finding: &Finding) -> bool {
                 | Cause::Patroni
                 | Cause::Failover(FailoverObstacle::PatroniPaused)
         )
+}
+
+fn is_blocked_by_rule(finding: &Finding) -> bool {
+    finding.symptom == Symptom::CommitsWait && finding.cause == Cause::Rule
 }
 
 /// What stays the same for as long as a finding has one cause.

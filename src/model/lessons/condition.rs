@@ -228,6 +228,18 @@ impl FromStr for Condition {
     type Err = ConditionError;
 
     fn from_str(text: &str) -> Result<Self, ConditionError> {
+        Self::parse(text).map_err(|error| match text.replace(" AND ", " and ").split_once(" and ") {
+            Some((first, _)) if Self::parse(first).is_ok() => ConditionError(
+                "`and` can't join conditions: write a list for holds, goal or done, and a step for each wait or expect"
+                    .to_owned(),
+            ),
+            _ => error,
+        })
+    }
+}
+
+impl Condition {
+    fn parse(text: &str) -> Result<Self, ConditionError> {
         // Of operators at the same position the longest counts, so that `<=` isn't read as `<`.
         let (at, sign, cmp) = COMPARISONS
             .iter()

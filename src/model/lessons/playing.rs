@@ -249,6 +249,9 @@ impl<'a> LessonRunner<'a> {
             wording: user_summary,
             after,
         });
+        if !script.is_fast_forwarding() {
+            script.skipped_texts.remove(&script.at);
+        }
         script.go_to(script.at + 1);
         script.furthest = script.furthest.max(script.at);
         if !script.is_fast_forwarding() {

@@ -1,6 +1,6 @@
 //! A lesson in progress: its steps, the current one, and the results. Only `update` advances it, after each message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -198,9 +198,9 @@ pub struct Script {
     /// passed over.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_given_up: bool,
-    /// Whether a jump has passed over steps since the beginning.
-    #[serde(default)]
-    pub skipped: bool,
+    /// The texts that a jump has passed over, and that the learner hasn't gone back to.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skipped_texts: BTreeSet<usize>,
     /// When the last lesson action started: `log` conditions see only later lines.
     #[serde(default)]
     #[serde(rename = "acted")]

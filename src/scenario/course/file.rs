@@ -8,7 +8,8 @@ use replab_model::vocabulary::text::toml_file_stem;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{
-    COURSE_FILE, Course, CourseLesson, DueDate, file_names_in, has_toml_extension, leading_number, lesson_files_in,
+    COURSE_FILE, Course, CourseLesson, DueDate, Stage, file_names_in, has_toml_extension, leading_number,
+    lesson_files_in,
 };
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
@@ -51,18 +52,23 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         warn_of_unlisted_files(reader, dir, &lessons);
     }
 
-    for at in read_selection(reader, file, "core", &lessons, &entries) {
-        lessons[at].is_core = true;
+    let stages = read_stages(reader, file, &lessons, &entries);
+    let core_path: Vec<usize> = stages.iter().flat_map(|stage| stage.lessons.clone()).collect();
+    for at in &core_path {
+        lessons[*at].is_core = true;
     }
 
-    let class = read_selection(reader, file, "class", &lessons, &entries);
-    let mut class: Vec<&CourseLesson> = class.into_iter().map(|at| &lessons[at]).collect();
+    let mut class = read_selection(reader, file, "class", &lessons, &entries);
     if class.is_empty() {
-        let has_core = lessons.iter().any(|lesson| lesson.is_core);
-        class.extend(lessons.iter().filter(|lesson| lesson.is_core || !has_core));
+        class = core_path;
+    }
+    if class.is_empty() {
+        class.extend(0..lessons.len());
     }
 
-    let class = class.into_iter().map(|lesson| lesson.source.clone()).collect();
+    let sources = |selected: Vec<usize>| selected.into_iter().map(|at| lessons[at].source.clone()).collect();
+    let class = sources(class);
+    let lecture = sources(read_selection(reader, file, "lecture", &lessons, &entries));
     let language = file
         .text("language")
         .and_then(|tag| reader.parse(tag))
@@ -74,8 +80,42 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         dir: dir.map(Path::to_owned),
         lessons,
         class,
+        lecture,
+        stages,
         extends_built_in,
     }
+}
+
+/// The file's stages. The lessons that are only named in `core` form a last stage, in the order of the parts.
+fn read_stages(
+    reader: &mut FileReader<'_>,
+    file: &TomlTable<'_>,
+    lessons: &[CourseLesson],
+    entries: &[String],
+) -> Vec<Stage> {
+    let mut stages = Vec::new();
+    let mut on_path = BTreeSet::new();
+    for table in file.tables("stage") {
+        let selected = read_selection(reader, &table, "lessons", lessons, entries);
+        for at in &selected {
+            if !on_path.insert(*at) {
+                let why = format!("`{}` is already in a stage: list it only once", lessons[*at].name);
+                reader.error(table.value_span("lessons").unwrap_or(0..0), why);
+            }
+        }
+        stages.push(Stage {
+            title: read_title(reader, &table),
+            lessons: selected,
+        });
+    }
+
+    let core = BTreeSet::from_iter(read_selection(reader, file, "core", lessons, entries));
+    stages.push(Stage {
+        title: "Core path".to_owned(),
+        lessons: core.difference(&on_path).copied().collect(),
+    });
+    stages.retain(|stage| !stage.lessons.is_empty());
+    stages
 }
 
 /// The lessons keep the numbers of their file names only if each has a different one.

@@ -447,6 +447,9 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
             if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
                 lines.extend(prose::wrap(END_OF_CORE_PATH, theme.strong, width));
             }
+            if let Some(missing) = view.saved_progress.describe(script) {
+                lines.extend(prose::wrap(&missing, theme.warn, width));
+            }
             lines.extend(finished_lesson_lines(script, width, view));
         }
         // The keys of a task don't apply in the shell, and its text needs the line.

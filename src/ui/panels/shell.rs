@@ -343,6 +343,11 @@ pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
         _ if shell.ended.is_some() => add("Enter", "closes the pane; then $ starts a new shell"),
         Some(script) => {
             match view.shell.expected_key {
+                ExpectedKey::Space
+                    if shell.is_at_empty_prompt() && script.shown_mistake(model.shared.now).is_some() =>
+                {
+                    add("Space", "rebuilds the lab")
+                }
                 ExpectedKey::Space if shell.is_at_empty_prompt() => add("Space", "continues"),
                 ExpectedKey::Digit if shell.is_at_empty_prompt() => add("1-9", "answers"),
                 ExpectedKey::Space | ExpectedKey::Digit => add("Ctrl-C", "clears the line for the lesson"),

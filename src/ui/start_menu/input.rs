@@ -13,7 +13,7 @@ pub(crate) const KEYS: [(&str, &str); 8] = [
     ("↑ ↓", "select an entry"),
     ("Enter", "open it; in a lab, ? lists the lab's keys"),
     ("0 … 9", "select a lesson by its number"),
-    ("/", "search the lessons' titles and summaries"),
+    ("/", "search the lessons' titles and texts"),
     ("← →", "go to the previous or the next part of the course"),
     ("Esc", "end the search, or go back to the first choices"),
     ("d", "switch to Docker nodes or back, if Docker has no image yet"),

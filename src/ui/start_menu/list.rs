@@ -67,7 +67,7 @@ fn rows(menu: &StartMenu, area: Rect) -> Vec<Row> {
     let mut group = "";
 
     for (index, entry) in menu.visible_entries().into_iter().enumerate() {
-        let starts_group = is_long && entry.group != group;
+        let starts_group = is_long && menu.search.is_none() && entry.group != group;
         if index > 0 && (starts_group || !is_long) {
             rows.push(Row::Gap);
         }

@@ -1,58 +1,118 @@
-//! The learner's position on the core path, or in a course that has no core path.
+//! The learner's position in each stage of the core path, or in a course that has no core path.
 
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 
 use super::{CORE_MARK, MenuEntry, StartMenu};
+use crate::text::prose;
 use crate::theme::Theme;
 
 const MAX_BAR_WIDTH: usize = 26;
+/// With more stages than this, only the current one is shown.
+const MAX_STAGES: usize = 3;
+const MAX_SUBJECT_LINES: usize = 2;
 
-fn lessons_on_path(menu: &StartMenu) -> Vec<&MenuEntry> {
-    let has_core_path = menu.lessons.iter().any(|lesson| lesson.is_core);
-    let lessons = menu.lessons.iter();
-    lessons.filter(|lesson| lesson.is_core || !has_core_path).collect()
+struct StageProgress<'a> {
+    title: String,
+    lessons: Vec<&'a MenuEntry>,
 }
 
-pub(super) fn bar(menu: &StartMenu, width: u16, theme: &Theme) -> Line<'static> {
-    let path = lessons_on_path(menu);
-    let Some(first) = path.first() else {
-        return Line::default();
-    };
-    let played = path.iter().filter(|lesson| lesson.is_played()).count();
-
-    let name = if first.is_core {
-        span!(theme.title; "{CORE_MARK} Core path  ")
-    } else {
-        span!(theme.title; "Your progress  ")
-    };
-    let count = span!("  {played} of {} played", path.len());
-
-    let bar_width = usize::from(width)
-        .saturating_sub(name.width() + count.width())
-        .min(MAX_BAR_WIDTH);
-    let filled = bar_width * played / path.len();
-    line![
-        name,
-        Span::styled("█".repeat(filled), theme.good),
-        Span::styled("░".repeat(bar_width - filled), theme.border),
-        count,
-    ]
-}
-
-/// The lessons' numbers, with a tick for each that has been played. None if they don't fit on one line.
-pub(super) fn ticks(menu: &StartMenu, width: u16, theme: &Theme) -> Option<Line<'static>> {
-    let next = menu.next_lesson();
-    let mut line = Line::raw(" ");
-    for lesson in lessons_on_path(menu) {
-        let (mark, style) = if lesson.is_played() {
-            ("✔", theme.good)
-        } else if Some(lesson) == next {
-            ("→", theme.key)
-        } else {
-            (" ", theme.dim)
-        };
-        line.push_span(span!(style; " {mark}{} ", lesson.number_label()));
+/// All stages, of which there is at least one, and the index of the one that the learner is in.
+fn stages_and_current(menu: &StartMenu) -> (Vec<StageProgress<'_>>, usize) {
+    let mut stages = Vec::new();
+    for stage in &menu.stages {
+        stages.push(StageProgress {
+            title: format!("{CORE_MARK} {}", stage.title),
+            lessons: stage.lessons.iter().map(|at| &menu.lessons[*at]).collect(),
+        });
     }
-    (line.width() <= width.into()).then_some(line)
+    if stages.is_empty() {
+        stages.push(StageProgress {
+            title: "Your progress".to_owned(),
+            lessons: menu.lessons.iter().collect(),
+        });
+    }
+
+    let next = menu.next_lesson();
+    let with_next = stages
+        .iter()
+        .position(|stage| next.is_some_and(|next| stage.lessons.contains(&next)));
+    let unfinished = stages.iter().position(|stage| stage.played() < stage.lessons.len());
+    let current = with_next.or(unfinished).unwrap_or(stages.len() - 1);
+    (stages, current)
+}
+
+pub(super) fn current_stage(menu: &StartMenu, width: u16, theme: &Theme) -> Line<'static> {
+    let (stages, current) = stages_and_current(menu);
+    stages[current].bar(0, width.into(), theme)
+}
+
+/// A bar for each stage, and the subjects of the current one.
+pub(super) fn all_stages(menu: &StartMenu, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+    let (stages, current) = stages_and_current(menu);
+    let title_width = stages
+        .iter()
+        .map(|stage| prose::width(&stage.title))
+        .fold(0, usize::max);
+
+    let mut lines = Vec::new();
+    for (index, stage) in stages.iter().enumerate() {
+        if index == current || stages.len() <= MAX_STAGES {
+            lines.push(stage.bar(title_width, width.into(), theme));
+        }
+        if index == current {
+            lines.extend(stage.subjects(menu.next_lesson(), width.into(), theme));
+        }
+    }
+    lines
+}
+
+impl StageProgress<'_> {
+    fn played(&self) -> usize {
+        self.lessons.iter().filter(|lesson| lesson.is_played()).count()
+    }
+
+    fn bar(&self, title_width: usize, width: usize, theme: &Theme) -> Line<'static> {
+        if self.lessons.is_empty() {
+            return Line::default();
+        }
+
+        let padding = " ".repeat(title_width.saturating_sub(prose::width(&self.title)));
+        let name = span!(theme.title; "{}{padding}  ", self.title);
+        let count = span!("  {} of {} played", self.played(), self.lessons.len());
+
+        let bar_width = width.saturating_sub(name.width() + count.width()).min(MAX_BAR_WIDTH);
+        let filled = bar_width * self.played() / self.lessons.len();
+        line![
+            name,
+            Span::styled("█".repeat(filled), theme.good),
+            Span::styled("░".repeat(bar_width - filled), theme.border),
+            count,
+        ]
+    }
+
+    /// The parts that the stage leads through, with a tick for each that is done. Empty if they need too many lines.
+    fn subjects(&self, next: Option<&MenuEntry>, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+        let mut lines: Vec<Line> = Vec::new();
+        for part in self.lessons.chunk_by(|a, b| a.group == b.group) {
+            let (mark, style) = if next.is_some_and(|next| part.contains(&next)) {
+                ("→", theme.key)
+            } else if part.iter().all(|lesson| lesson.is_played()) {
+                ("✔", theme.good)
+            } else {
+                ("·", theme.dim)
+            };
+
+            let subject = span!(style; "  {mark} {}", part[0].group);
+            match lines.last_mut() {
+                Some(line) if line.width() + subject.width() <= width => line.push_span(subject),
+                _ => lines.push(subject.into()),
+            }
+        }
+
+        if lines.len() > MAX_SUBJECT_LINES {
+            lines.clear();
+        }
+        lines
+    }
 }

@@ -132,12 +132,8 @@ fn subheading_lines(menu: &StartMenu, width: u16, theme: &Theme) -> Vec<Line<'st
     };
 
     match menu.page {
-        Page::Home => {
-            let mut lines = vec![progress::bar(menu, width, theme)];
-            lines.extend(progress::ticks(menu, width, theme));
-            lines
-        }
-        Page::Lessons => vec![progress::bar(menu, width, theme)],
+        Page::Home => progress::all_stages(menu, width, theme),
+        Page::Lessons => vec![progress::current_stage(menu, width, theme)],
         Page::Sandboxes => title("Sandbox", "Choose a cluster. If in doubt, take the first one."),
         Page::Drills => title(
             "Drills",

@@ -8,11 +8,11 @@ use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
-use replab_model::lessons::script::Script;
-use replab_model::lessons::script::{Bookmark, StepKind};
+use replab_model::lessons::script::{Bookmark, Script};
 use replab_model::{LabStage, Model};
 
 use crate::input::keys::{Intent, Key, QuitMode};
+use crate::saved_progress::describe_resuming;
 use crate::text::prose;
 use crate::view::{Panel, View, Window, WindowOutcome};
 use crate::widgets::{self, badge, draw_window_frame};
@@ -24,7 +24,6 @@ use crate::windows::why::WhyWindow;
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. They \
     will connect to each other directly. On exit, replab prints how to reach and remove them.";
-const PLACE_IS_SAVED: &str = "Your place is saved: next time, you can resume this lesson with your results.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task won't \
     earn any points, even in a later attempt.";
 
@@ -158,8 +157,11 @@ impl Window for ConfirmWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (title, mut text) = self.title_and_text(model);
-        if self.question == Confirmation::Quit && view.is_place_saved {
-            text = format!("{PLACE_IS_SAVED} {text}");
+        if self.question == Confirmation::Quit
+            && let Some(script) = model.shared.lesson()
+            && let Some(saved) = view.saved_progress.describe(script)
+        {
+            text = format!("{saved} {text}");
         }
         let foot = if self.handles_esc() {
             "↑↓ select   Enter confirms"
@@ -217,15 +219,7 @@ fn describe_bookmark(model: Model, bookmark: &Bookmark) -> String {
         return String::new();
     };
 
-    let earlier_steps = &script.steps[..script.step_of_bookmark(bookmark)];
-    let passes_task = earlier_steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
-    let position = match &bookmark.chapter {
-        _ if script.is_student_copy && passes_task => {
-            "This copy of the lesson has no solutions, so the lesson continues at its first task.".to_owned()
-        }
-        Some(name) if !earlier_steps.is_empty() => format!("The lab will take you back to the chapter \"{name}\"."),
-        _ => "It continues from the top.".to_owned(),
-    };
+    let position = describe_resuming(script, script.step_of_bookmark(bookmark));
     format!(
         "You didn't finish this lesson last time. If you resume, your answers and solved tasks still count. {position}"
     )

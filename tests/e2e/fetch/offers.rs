@@ -15,8 +15,10 @@ use crate::support::skip::{require, skip};
 use crate::support::terminal::Terminal;
 
 /// Its sources are those of `RELEASES`, and have the major version `SERVED`. Logs what would use the network.
+/// Without `MIRROR`, it can't get packages from Debian's next release.
 const APT_GET: &str = r#"#!/bin/sh
 case "$*" in
+*REPO_URI*) printf '%s' "$MIRROR" ;;
 *indextargets*) printf '%s\n' $RELEASES ;;
 *' update') echo update >>"$HERE/calls" ;;
 *--simulate*) echo "Inst postgresql-$SERVED ($SERVED.1 Debian [amd64])" ;;
@@ -343,13 +345,48 @@ fn real_apt_fetches_although_the_client_package_is_installed() {
         &env,
         &pretend_installed("postgresql-client-$(ls \"$HERE/real\" | tail -n 1)", "libc6"),
     );
+}
 
-    // Whether this release has 17 or not, the question needs no second fetch.
-    let check = doctor_check(&env, "", "", "lessons");
-    if !check.is_null() {
-        let (code, text) = run(&env, "", "play 13 --headless");
-        assert!(code == 4 && !text.contains("fetches"), "{text}");
+/// Lesson 02 runs the fetched programs and the system's own in the same shell.
+#[lab_test(extended)]
+fn real_apt_fetches_a_newer_version_on_debian_12() {
+    let Some(env) = bare_env_with("unused", "") else { return };
+    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    if !require(release.contains("bookworm"), "needs Debian 12") {
+        return;
     }
+
+    for lesson in ["31", "02 --postgres 17"] {
+        let (code, text) = run(&env, "", &format!("play {lesson} --headless"));
+        assert_eq!((code, fetched(&env)), (0, 1), "{text}");
+    }
+}
+
+#[lab_test]
+fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
+    let Some(env) = bare_env() else { return };
+    let environment = bare_environment(&env);
+    let ours = environment.iter().map(|(name, value)| (*name, value.as_str()));
+    let more: Vec<(&str, &str)> = ours.chain([("FAKE", "broken"), ("DOCKER_HOST", "")]).collect();
+    let mut terminal = Terminal::start_program(&env, &more, on_the_bare_machine(&env, &[]), (80, 24));
+    for (text, keys) in [
+        (phrases::OPEN_SANDBOX, "28"),
+        ("Multi-master conflicts", "\r"),
+        ("▸ Watch lesson 28", "\r"),
+        (phrases::REPLAY_PLAYING, "q"),
+    ] {
+        terminal.until_text(text);
+        terminal.keys(keys);
+    }
+    terminal.until_text("lesson 31");
+}
+
+#[lab_test]
+fn debian_12_with_a_mirror_can_get_every_lessons_version() {
+    let Some(env) = mock_apt_env() else { return };
+    let rows = json_rows(&env, &format!("{DEBIAN_12} MIRROR=file:/debian"), "list");
+    assert!(rows.iter().all(|row| row["missing_postgres"].is_null()));
+    assert_eq!(take_calls(&env), "");
 }
 
 #[lab_test(extended)]

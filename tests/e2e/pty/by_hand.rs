@@ -11,11 +11,12 @@ use crate::support::patroni;
 use crate::support::phrases;
 
 const TYPES_OUTSIDE_THE_SHELL: &[Act] = &[TypesOutside("pg_dump")];
+const PRESSES_THE_WRONG_KEY: &[Act] = &[Key("k"), Sees(Text(phrases::LESSON_ASKS_FOR)), Key("\x1b")];
 const STOPS_THE_PRIMARY: &[Act] = &[Shell("p", "pg_ctl stop"), Sees(Stopped("p")), Retry];
 
 const FIRST_STEPS: &[Detour] = &[
     ("trace", TYPES_OUTSIDE_THE_SHELL),
-    ("trace", &[Key("k"), Sees(Text(phrases::LESSON_ASKS_FOR)), Key("\x1b")]),
+    ("trace", PRESSES_THE_WRONG_KEY),
     ("trace", STOPS_THE_PRIMARY),
     (
         "SELECT words",
@@ -455,6 +456,54 @@ const DROPPED_TABLE: &[Detour] = &[
     ),
 ];
 
+const READ_SCALING: &[Detour] = &[
+    ("compare reads", TYPES_OUTSIDE_THE_SHELL),
+    ("compare reads", PRESSES_THE_WRONG_KEY),
+    ("compare reads", STOPS_THE_PRIMARY),
+];
+
+const LAG: &[Detour] = &[
+    ("rate max", TYPES_OUTSIDE_THE_SHELL),
+    ("rate max", PRESSES_THE_WRONG_KEY),
+    ("rate max", STOPS_THE_PRIMARY),
+];
+
+const FIRST_N: &[Detour] = &[
+    ("(s1, s2, s3)", TYPES_OUTSIDE_THE_SHELL),
+    ("(s1, s2, s3)", PRESSES_THE_WRONG_KEY),
+    (
+        "(s1, s2, s3)",
+        &[Shell("s3", "pg_ctl stop"), Sees(Stopped("s3")), Retry],
+    ),
+];
+
+const QUORUM: &[Detour] = &[
+    ("slow p", TYPES_OUTSIDE_THE_SHELL),
+    ("slow p", PRESSES_THE_WRONG_KEY),
+    ("slow p", &[Shell("s2", "pg_ctl stop"), Sees(Stopped("s2")), Retry]),
+];
+
+const CONFLICTS: &[Detour] = &[
+    ("diff", TYPES_OUTSIDE_THE_SHELL),
+    ("diff", PRESSES_THE_WRONG_KEY),
+    ("diff", &[Shell("a", "pg_ctl stop"), Sees(Stopped("a")), Retry]),
+];
+
+const REGIONS: &[Detour] = &[
+    ("conflict-policy", TYPES_OUTSIDE_THE_SHELL),
+    ("conflict-policy", PRESSES_THE_WRONG_KEY),
+    (
+        "conflict-policy",
+        &[Shell("eu", "pg_ctl stop"), Sees(Stopped("eu")), Retry],
+    ),
+];
+
+const ROUND_TRIPS: &[Detour] = &[
+    ("compare statements", TYPES_OUTSIDE_THE_SHELL),
+    ("compare statements", PRESSES_THE_WRONG_KEY),
+    ("compare statements", STOPS_THE_PRIMARY),
+];
+
 const LEADER_KEY: &[Detour] = &[
     ("kill p", TYPES_OUTSIDE_THE_SHELL),
     ("kill p", &[Key("O"), Sees(Text(phrases::PATRONI_DECIDES))]),
@@ -591,12 +640,13 @@ lessons! {
     lesson_02: "02", BY_HAND, [as_processes: Short, in_docker_18: Extended];
     lesson_03: "03", READ_REPLICAS, [as_processes: Extended, in_docker_18: Nightly];
     lesson_04: "04", &[], [as_processes: Extended, in_docker_18: Nightly];
-    lesson_06: "06", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_05: "05", READ_SCALING, [in_docker_18: Nightly];
+    lesson_06: "06", LAG, [as_processes: Extended, in_docker_18: Nightly];
     lesson_07: "07", ASYNC_FAILOVER, [as_processes: Extended, in_docker_18: Nightly];
     lesson_08: "08", SYNC_BLOCKS, [as_processes: Extended, in_docker_18: Nightly];
-    lesson_09: "09", &[], [as_processes: Short, in_docker_18: Nightly];
+    lesson_09: "09", FIRST_N, [as_processes: Short, in_docker_18: Nightly];
     lesson_10: "10", &[], [as_processes: Extended, in_docker_18: Nightly];
-    lesson_11: "11", &[], [as_processes: Short, in_docker_18: Nightly];
+    lesson_11: "11", QUORUM, [as_processes: Short, in_docker_18: Nightly];
     lesson_12: "12", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_13: "13", &[], [in_docker_18: Extended];
     lesson_14: "14", &[], [as_processes: Extended, in_docker_18: Nightly];
@@ -611,7 +661,9 @@ lessons! {
     lesson_24: "24", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_25: "25", FULL_DISK, [as_processes: Extended, in_docker_18: Nightly];
     lesson_26: "26", &[], [as_processes: Short, in_docker_18: Nightly];
-    lesson_31: "31", &[], [in_docker_18: Extended];
+    lesson_28: "28", CONFLICTS, [in_docker_18: Extended];
+    lesson_31: "31", REGIONS, [in_docker_18: Extended];
+    lesson_32: "32", ROUND_TRIPS, [as_processes: Extended];
     lesson_33: "33", &[], [in_docker_18: Extended];
     lesson_35: "35", NOT_A_BACKUP, [as_processes: Extended, in_docker_18: Nightly];
     lesson_36: "36", &[], [as_processes: Extended, in_docker_18: Nightly];

@@ -45,7 +45,9 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
         phrases::OPEN_SANDBOX,
         "Try a drill",
         "Browse all lessons",
-        "0 of 13",
+        "0 of 12",
+        "0 of 8",
+        "Multi-master",
     ] {
         terminal.until_text(choice);
     }

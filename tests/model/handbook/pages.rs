@@ -19,8 +19,8 @@ An exercise's page reveals the cause and a solution, so play the exercise before
 
 ## Core path
 
-If replication is new to you, start with these lessons. They are marked ◆ below.
-
+If replication is new to you, play these two stages in order. Their lessons are marked ◆ in the full list below.
+For an overview that needs no installation, read [How replication works](../replication.md).
 ";
 
 const CHEAT_SHEET_INTRO: &str = "\
@@ -89,9 +89,13 @@ pub fn summary_with_lessons(summary: &str, lessons: &[Scenario]) -> String {
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = COURSE_INTRO.to_owned();
-    for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {
-        let Script { name, title, .. } = &lesson.script;
-        let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
+    for stage in &BUILT_IN.stages {
+        let minutes: u32 = stage.lessons.iter().filter_map(|at| lessons[*at].minutes).sum();
+        let _ = writeln!(text, "\n### {}\n\nThese lessons take {minutes} minutes.\n", stage.title);
+        for (n, at) in (1..).zip(&stage.lessons) {
+            let Script { name, title, .. } = &lessons[*at].script;
+            let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
+        }
     }
 
     for part in lessons.chunk_by(|a, b| position(a).part == position(b).part) {

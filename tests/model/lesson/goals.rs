@@ -289,7 +289,7 @@ fn lab_offers_one_rebuild_if_its_attempt_fails_after_the_learner_has_interfered(
     };
     let mut lab = interfered();
     lab.answer(SqlResult::default());
-    assert!(lab.is_done() && !lab.script().skipped && lab.script().passed_and_failed_counts().1 == 0);
+    assert!(lab.is_done() && lab.script().skipped_texts.is_empty() && lab.script().passed_and_failed_counts().1 == 0);
     let mut lab = interfered();
     lab.refuse_sql();
     lab.wait_ms(50);

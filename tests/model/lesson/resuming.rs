@@ -82,7 +82,7 @@ fn a_solved_task_keeps_its_points_when_the_lab_repeats_it() {
     lab.wait(100);
     lab.frozen("s1");
     assert_eq!(lab.script().chapter_of(lab.script().at), Some((3, "End")));
-    assert_eq!((lab.learner().points, lab.script().skipped), (5, false));
+    assert_eq!((lab.learner().points, lab.script().skipped_texts.len()), (5, 0));
     assert_eq!(lab.script().bookmark("second").first_lab, "first");
 }
 
@@ -94,4 +94,43 @@ fn a_students_copy_goes_back_to_its_task_with_all_points() {
     lab.complete_reset();
     assert!(lab.script().has_open_task());
     assert_eq!(lab.learner().points, 5);
+}
+
+#[test]
+fn chapters_may_share_a_name() {
+    let steps = r#"step = [{ chapter = "A", say = "0" }, { chapter = "B", say = "1" }, { chapter = "A", say = "2" }, { chapter = "B", say = "3" }]"#;
+    let mut lab = Lab::live(steps, true);
+    for at in 0..4 {
+        assert_eq!(lab.script().step_of_bookmark(&lab.script().bookmark("first")), at);
+        lab.key(Playback::Next);
+    }
+}
+
+#[test]
+fn an_answer_survives_a_new_text_before_its_question() {
+    let mut earlier = Lab::live(QUESTION, true);
+    earlier.key(Playback::Next);
+    earlier.key(Playback::Answer(RIGHT));
+
+    let mut lab = Lab::live(&format!("[[step]]\nsay = 'New'\n{QUESTION}"), true);
+    let bookmark = earlier.script().bookmark("first").adapted_to(lab.script());
+    lab.msg(Msg::Resume(Box::new(bookmark)));
+    assert_eq!(points_and_hints(&lab), (1, 0));
+}
+
+/// Bookmarks name their chapters.
+#[test]
+fn the_built_in_lessons_keep_their_released_chapters() {
+    let released = replab_scenario::released::lessons().iter();
+    for lesson in released.filter(|lesson| lesson.release == "901b8b00") {
+        let old = replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script;
+        let today = replab_scenario::load(&lesson.name).unwrap().script;
+        for (_, chapter) in old.chapters().skip(1) {
+            assert!(
+                today.chapters().any(|(_, name)| name == chapter),
+                "{}: {chapter}",
+                lesson.name
+            );
+        }
+    }
 }

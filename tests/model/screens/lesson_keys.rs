@@ -7,6 +7,7 @@ use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key, QuitMode};
 use replab_ui::next_lesson::NextLesson;
 use replab_ui::panels::shell::ShellScreen;
+use replab_ui::saved_progress::SavedProgress;
 use replab_ui::view::View;
 
 use super::{flatten, picture, press, view};
@@ -205,7 +206,7 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
 fn the_core_path_leads_through_the_drills() {
     let source = |number: &str| BUILT_IN.find(number).unwrap().source.clone();
     let after = |number: &str| NextLesson::in_course(&BUILT_IN, &replab_scenario::load(number).unwrap().script, true);
-    assert_eq!(after("03"), NextLesson::Named(source("07")));
+    assert_eq!(after("11"), NextLesson::Named(source("28")));
     assert_eq!(after("59"), NextLesson::FirstDrill(source("72")));
     assert_eq!(after("72"), NextLesson::Named(source("73")));
 
@@ -224,9 +225,13 @@ fn the_core_path_leads_through_the_drills() {
 #[test]
 fn quitting_mentions_the_place_only_if_it_is_saved() {
     let lab = models::lesson();
-    for is_place_saved in [false, true] {
+    for (saved_progress, is_place_saved) in [
+        (SavedProgress::NothingYet, false),
+        (SavedProgress::Failed, false),
+        (SavedProgress::ResumesAt(0), true),
+    ] {
         let mut view = View {
-            is_place_saved,
+            saved_progress,
             ..view()
         };
         press(&mut view, &lab, Key::Char('q'));

@@ -8,7 +8,7 @@ use replab_model::cluster::journal::Tone;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Key, KeyInput};
-use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartIntent, StartMenu, render};
+use replab_ui::start_menu::{Latest, LessonText, MenuEntry, MenuTarget, Page, StartIntent, StartMenu, render};
 use replab_ui::view::View;
 use replab_ui::windows::help::HelpWindow;
 
@@ -22,6 +22,7 @@ fn menu() -> StartMenu {
     let mut menu = StartMenu {
         machine: "Nodes run as local processes (PostgreSQL 18.6).".into(),
         notes: vec![(Tone::Warn, "Can't use Docker: Permission denied (os error 13).".into())],
+        stages: BUILT_IN.stages.clone(),
         ..StartMenu::default()
     };
     for (lesson, file) in BUILT_IN.lessons.iter().zip(BUILT_IN.read_for_listing().unwrap()) {
@@ -29,6 +30,7 @@ fn menu() -> StartMenu {
         menu.lessons.push(MenuEntry {
             group: lesson.part.clone(),
             number: Some(lesson.number),
+            text: LessonText::of(&file.script),
             cluster: Some(file.topology),
             minutes: file.minutes,
             result: (lesson.number <= 4).then(|| "done 2026-12-01, 2 of 3 questions right".into()),
@@ -132,28 +134,79 @@ fn released_keys_keep_working() {
     assert_eq!(press(&mut menu, Key::Char('q')), Some(StartIntent::Quit));
 }
 
-#[test]
-fn search_finds_titles_and_summaries() {
-    let menu = menu();
-    for (keys, numbers) in [
-        ("/PG_REWIND", &[22][..]),
-        ("/commit quorum", &[11, 67]),
-        ("/failsafe_mode", &[65]),
-        ("/disk full", &[25, 74, 44]),
-        ("/double charge", &[50]),
-        ("/mysql", &[]),
-    ] {
-        let typed = after_typing(&menu, keys);
-        let found: Vec<u32> = typed
-            .visible_entries()
-            .iter()
-            .filter_map(|entry| entry.number)
-            .collect();
-        assert_eq!(found, numbers, "{keys}");
+fn search(menu: &StartMenu, query: &str) -> Vec<u32> {
+    let mut menu = menu.clone();
+    menu.handle_input(SMALL, &KeyInput::Burst(format!("/{query}")));
+    menu.visible_entries().iter().filter_map(|entry| entry.number).collect()
+}
 
-        let mut at_once = menu.clone();
-        at_once.handle_input(SMALL, &KeyInput::Burst(keys.into()));
-        assert_eq!(at_once.search, typed.search);
+#[test]
+fn search_finds_titles_first_and_then_texts() {
+    let menu = menu();
+    for (query, first) in [
+        ("PG_REWIND", 22),
+        ("commit quorum", 11),
+        ("failsafe_mode", 65),
+        ("disk full", 25),
+        ("double charge", 50),
+        ("pg.hba", 2),
+        ("primary_conninfo", 2),
+        ("eventual consistency", 3),
+        ("horizontal scaling", 5),
+        ("first 2", 9),
+        ("multi master", 28),
+        ("chatty", 32),
+    ] {
+        assert_eq!(search(&menu, query).first(), Some(&first), "{query}");
+    }
+    assert!(search(&menu, "disk full").contains(&74));
+    assert!(search(&menu, "mysql").is_empty());
+}
+
+#[test]
+fn search_gives_no_cause_away() {
+    let incident = r#"
+        title = "T"
+        summary = "S"
+        step = [
+            { do = "replay pause s1", chapter = "secret" },
+            { task = "A complaint", goal = "waiting = 0", hint = "secret", note = "secret" },
+            { say = "The secret" },
+        ]"#;
+    let mut menu = menu();
+    menu.lessons[0].text = LessonText::of(&replab_scenario::parse("t", incident).unwrap().script);
+    assert!(search(&menu, "complaint").contains(&1));
+    for (cause, lesson) in [
+        ("secret", 1),
+        ("replay pause", 1),
+        ("wal_keep_size", 74),
+        ("slot", 44),
+        ("application_name", 41),
+    ] {
+        assert!(!search(&menu, cause).contains(&lesson), "{cause}");
+    }
+}
+
+#[test]
+fn the_course_continues_where_the_learner_was() {
+    let mut menu = menu();
+    let index = |number| {
+        BUILT_IN
+            .lessons
+            .iter()
+            .position(|lesson| lesson.number == number)
+            .unwrap()
+    };
+    menu.lessons[index(8)].is_started = true;
+    for (latest, next) in [
+        (None, 8),
+        (Some(Latest::Left(index(50))), 50),
+        (Some(Latest::Finished(index(11))), 28),
+        (Some(Latest::Finished(index(50))), 5),
+        (Some(Latest::Finished(index(59))), 5),
+    ] {
+        menu.latest = latest;
+        assert_eq!(menu.next_lesson().unwrap().number, Some(next), "{latest:?}");
     }
 }
 

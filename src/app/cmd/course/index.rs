@@ -74,9 +74,19 @@ pub(super) fn relative_url(file_name: &str) -> String {
 pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
     let mut body = Markup::default();
     body.open("main", &[("class", &"course")]);
-    let core: Vec<&IndexEntry> = entries.iter().filter(|entry| entry.is_core()).collect();
-    if !core.is_empty() && core.len() < entries.len() {
-        body.text_element("h2", &[], &format!("{CORE_MARK} Core path"))
+    for stage in &course.stages {
+        let entry_of = |lesson| entries.iter().find(|entry| entry.lesson == Some(lesson));
+        let core: Vec<&IndexEntry> = course.lessons_in(stage).filter_map(entry_of).collect();
+        let repeats_the_parts = core
+            .iter()
+            .map(|entry| entry.lesson)
+            .eq(entries.iter().map(|entry| entry.lesson));
+        if core.is_empty() || repeats_the_parts {
+            continue;
+        }
+
+        let title = format!("{CORE_MARK} {}", stage.title);
+        body.text_element("h2", &[("dir", &text_direction(&title))], &title)
             .open("ul", &[("class", &"path")]);
         for entry in core {
             entry.open_item(&mut body);

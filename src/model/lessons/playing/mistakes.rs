@@ -83,6 +83,12 @@ impl LessonRunner<'_> {
             return None;
         }
 
+        // Patroni stops and promotes servers too, for example during a switchover that the lesson has asked for.
+        let is_under_patroni = self.lab.first_group().patroni.is_some();
+        if is_under_patroni && script.deviating_command.is_none() {
+            return None;
+        }
+
         let expected = script.expected_roles.as_ref()?;
         for node in self.nodes() {
             let Some(role) = expected.get(&node.name) else {

@@ -107,9 +107,9 @@ impl LessonRunner<'_> {
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Resume(chapter) => {
-                let skipped = self.script().skipped;
+                let skipped = self.script().skipped_texts.clone();
                 self.jump_to_chapter(chapter);
-                self.script_mut().skipped = skipped;
+                self.script_mut().skipped_texts = skipped;
             }
             Playback::Restart => self.restart(),
             Playback::Auto => self.toggle_autoplay(),
@@ -198,7 +198,7 @@ impl LessonRunner<'_> {
         let script = self.script_mut();
         script.started_at = None;
         script.hints_taken = 0;
-        script.skipped = false;
+        script.skipped_texts.clear();
         script.furthest = 0;
         script.answers.clear();
         self.jump_to_step(0);
@@ -241,7 +241,10 @@ impl LessonRunner<'_> {
             .filter(|ops| self.is_in_progress(ops));
 
         let script = self.script_mut();
-        script.skipped |= target_step > script.navigation_step_index().max(script.furthest);
+        let passed = script.navigation_step_index().max(script.furthest)..target_step;
+        let is_text = |at: &usize| script.steps.get(*at).is_some_and(Step::is_text);
+        script.skipped_texts.extend(passed.filter(is_text));
+
         script.jump = Some(Jump { to: target_step, reset });
         script.go_to(0);
         script.results.clear();
@@ -292,13 +295,13 @@ impl LessonRunner<'_> {
         } else {
             script.at
         };
-        let skipped = script.skipped;
+        let skipped = script.skipped_texts.clone();
         self.log_to_journal(
             Tone::Warn,
             format!("{why}; your own changes may be the cause, so the lab tries once more"),
         );
         self.jump_to_step(target);
-        self.script_mut().skipped = skipped;
+        self.script_mut().skipped_texts = skipped;
         self.script_mut().last_error = Some(why.to_owned());
     }
 

@@ -10,14 +10,12 @@ use crate::lessons::script::{QuizQuestion, StepProgress};
 const EFFECT_TIMEOUT_MS: u64 = 10_000;
 
 impl LessonRunner<'_> {
-    /// Shows a text, once its condition holds if it has one. `report_detail` is the step's result in reports; if it is
-    /// empty, the condition's value is reported.
+    /// Shows a text, once all its conditions hold. `report_detail` is the step's result in reports; if it is
+    /// empty, the conditions' values are reported.
     pub(super) fn poll_text_step(&mut self, report_detail: String) -> bool {
-        let condition = self.current_step().holds.clone();
+        let conditions = self.current_step().holds.clone();
         if let StepProgress::Reading(_) = self.script().progress {
-            if let Some(condition) = &condition
-                && self.suspend_while_broken(condition)
-            {
+            if !conditions.is_empty() && self.suspend_while_broken(&conditions) {
                 return false;
             }
             if !self.is_reading_time_over() {
@@ -28,8 +26,8 @@ impl LessonRunner<'_> {
 
         let mut detail = report_detail;
         let mut wording = String::new();
-        if let Some(condition) = condition {
-            let evidence = match self.poll_conditions(&[condition], EFFECT_TIMEOUT_MS, 0) {
+        if !conditions.is_empty() {
+            let evidence = match self.poll_conditions(&conditions, EFFECT_TIMEOUT_MS, 0) {
                 WatchResult::Pending => return false,
                 WatchResult::Missed(evidence) => return self.on_check_failed(evidence),
                 WatchResult::Held(evidence) => evidence,
@@ -47,10 +45,10 @@ impl LessonRunner<'_> {
         self.finish_with_summary(true, detail, wording)
     }
 
-    /// Tracks the condition while its text is shown. If a user's command broke it, the lesson is suspended until it
+    /// Tracks the conditions while their text is shown. If a user's command broke one, the lesson is suspended until it
     /// holds again. Returns whether the lesson is suspended.
-    fn suspend_while_broken(&mut self, condition: &Condition) -> bool {
-        let (holds, _) = self.lab.check(condition);
+    fn suspend_while_broken(&mut self, conditions: &[Condition]) -> bool {
+        let holds = conditions.iter().all(|condition| self.lab.check(condition).0);
         let now = self.now();
         let script = self.script_mut();
         if !holds {

@@ -11,6 +11,9 @@ pub struct Bookmark {
     pub first_lab: String,
     /// None in the first chapter.
     pub chapter: Option<String>,
+    /// The chapter's number, from 1. It finds a chapter that shares its name with another, or has been renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chapter_number: Option<usize>,
     /// None unless the lesson is a drill.
     pub seed: Option<u64>,
     /// None in self-study.
@@ -39,6 +42,19 @@ impl Bookmark {
         self.hand_in == script.hand_in && self.seed == script.drill.as_ref().map(|drill| drill.seed)
     }
 
+    /// Moves each result to the step that has its name today, because texts may have been added to the lesson.
+    #[must_use]
+    pub fn adapted_to(mut self, script: &Script) -> Self {
+        for saved in &mut self.results {
+            let has_name = |at: &usize| script.steps[*at].name == saved.name;
+            let candidates: Vec<usize> = (0..script.steps.len()).filter(has_name).collect();
+            if let [only] = candidates[..] {
+                saved.step = only;
+            }
+        }
+        self
+    }
+
     pub fn student(&self) -> Option<&str> {
         self.hand_in.as_ref().map(|hand_in| hand_in.name.as_str())
     }
@@ -54,14 +70,12 @@ impl Script {
                 record: *record,
             })
         };
-        let chapter = match self.chapter_of(self.current_index()) {
-            Some((2.., name)) => Some(name.to_owned()),
-            _ => None,
-        };
+        let chapter = self.chapter_of(self.current_index()).filter(|(number, _)| *number > 1);
 
         Bookmark {
             first_lab: self.learner.first_lab.as_deref().unwrap_or(lab).to_owned(),
-            chapter,
+            chapter: chapter.map(|(_, name)| name.to_owned()),
+            chapter_number: chapter.map(|(number, _)| number),
             seed: self.drill.as_ref().map(|drill| drill.seed),
             hand_in: self.hand_in.clone(),
             results: self.learner.steps.iter().filter_map(save).collect(),
@@ -70,10 +84,12 @@ impl Script {
 
     /// The first step of the bookmark's chapter; 0 if the lesson no longer has that chapter.
     pub fn step_of_bookmark(&self, bookmark: &Bookmark) -> usize {
-        let found = self
-            .chapters()
-            .find(|(_, name)| Some(*name) == bookmark.chapter.as_deref());
-        found.map_or(0, |(at, _)| at)
+        let chapters = || (1_usize..).zip(self.chapters());
+        let by_name = chapters()
+            .filter(|(_, (_, name))| Some(*name) == bookmark.chapter.as_deref())
+            .min_by_key(|(number, _)| number.abs_diff(bookmark.chapter_number.unwrap_or(0)));
+        let by_number = chapters().find(|(number, _)| Some(*number) == bookmark.chapter_number);
+        by_name.or(by_number).map_or(0, |(_, (at, _))| at)
     }
 
     /// Takes over the results of an earlier lab.

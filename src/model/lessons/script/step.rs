@@ -9,6 +9,8 @@ use crate::lessons::script::{
     ShortestRepair,
 };
 
+mod one_or_many;
+
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
 /// The result of a solution's step that didn't run.
@@ -117,8 +119,8 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reveals_causes: bool,
     /// For a text: what must hold while it is read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub holds: Option<Condition>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "one_or_many")]
+    pub holds: Vec<Condition>,
     /// For a `do` that the learner runs: the conditions of its target state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub done: Vec<Condition>,
@@ -181,7 +183,7 @@ impl Step {
 
     /// Whether it checks something: an expectation, a goal, a certain result of SQL, or the condition of a text.
     pub fn has_check(&self) -> bool {
-        let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || self.holds.is_some();
+        let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || !self.holds.is_empty();
         let expects_result = self
             .query()
             .is_some_and(|query| query.expected != ExpectedResult::default());

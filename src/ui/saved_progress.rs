@@ -1,0 +1,55 @@
+//! Tells the learner how much of a lesson is saved, when they quit it and when they reach its end.
+
+use replab_model::lessons::script::{Script, StepKind};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SavedProgress {
+    /// The lesson has its tick, or progress isn't kept for it.
+    #[default]
+    NothingToReport,
+    /// The learner is in the first chapter, and has no results.
+    NothingYet,
+    /// The results are saved, and the lesson would resume at the step with this index.
+    ResumesAt(usize),
+    /// The lesson is over, but gets no tick because texts were skipped.
+    Incomplete,
+    /// The progress file could not be written.
+    Failed,
+}
+
+impl SavedProgress {
+    pub(crate) fn describe(self, script: &Script) -> Option<String> {
+        Some(match self {
+            Self::NothingToReport => return None,
+            Self::NothingYet => {
+                "There is nothing to save yet. Progress is saved at each answer and each new chapter.".to_owned()
+            }
+            Self::ResumesAt(step) => format!(
+                "Your place is saved, with your results. {}",
+                describe_resuming(script, step)
+            ),
+            Self::Incomplete => {
+                let first = *script.skipped_texts.first()?;
+                let name = match script.chapter_of(first) {
+                    Some((_, chapter)) => format!("in \"{chapter}\""),
+                    None => "at the beginning".to_owned(),
+                };
+                format!("No tick yet, because you skipped texts {name}. Press C to go back and play them.")
+            }
+            Self::Failed => "Your progress could not be saved.".to_owned(),
+        })
+    }
+}
+
+/// Says where a lesson continues if its bookmark is at this step.
+pub(crate) fn describe_resuming(script: &Script, step: usize) -> String {
+    let mut earlier_steps = script.steps.iter().take(step);
+    if script.is_student_copy && earlier_steps.any(|step| matches!(step.kind, StepKind::Task(_))) {
+        return "This copy of the lesson has no solutions, so the lesson continues at its first task.".to_owned();
+    }
+
+    match script.chapter_of(step) {
+        Some((_, name)) if step > 0 => format!("The lab will take you back to the chapter \"{name}\"."),
+        _ => "The lesson continues from the top.".to_owned(),
+    }
+}
