@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes some pictures of tour.md and of patroni.md from recordings of real clusters. After recording one of their lessons again,
-# adjust the moments.
+# Makes some pictures of tour.md, patroni.md and replication.md from recordings of real clusters. After recording one of their lessons again,
+# adjust the moments, and the figures in replication.md.
 # tests/e2e/screenshots.rs takes all other pictures.
 #
 #   docs/pictures/make.sh target/release/replab
@@ -13,9 +13,16 @@ cd "$(dirname "$0")"
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 82 57 63 71 75.6 78; do set -- "$@" --svg "${moment}s"; done
+for moment in 80 54 60 69 73.9 76; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.
 "$replab" export ../../tests/recordings/64-*.replab --quiet --size 80x24 --svg 29.05s -o leader-key.svg
 "$replab" export ../../tests/recordings/66-*.replab --quiet --size 80x24 --svg 35.0s -o patroni-dies.svg
+
+# The illustrations of replication.md.
+picture() { "$replab" export "$1" --quiet --size 80x24 --svg "$2" -o "$3"; }
+picture ../../assets/recordings/01-*.replab 11s standbys.svg
+picture ../../assets/recordings/07-*.replab 21.6s blocked.svg
+picture ../../assets/recordings/28-*.replab 42s conflict.svg
+picture ../../assets/recordings/31-*.replab 30s regions.svg

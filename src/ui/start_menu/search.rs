@@ -110,7 +110,14 @@ impl Relevance {
 /// about a disk that is "filling up".
 pub(super) fn find<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
     let phrase = normalize(query);
-    let words: Vec<&str> = phrase.split_whitespace().map(singular).collect();
+    // A name such as `primary_conninfo` is one word.
+    let is_separator = |c: char| !c.is_alphanumeric() && !"_.".contains(c);
+    let normalized: Vec<String> = query.split(is_separator).map(normalize).collect();
+    let words: Vec<&str> = normalized
+        .iter()
+        .filter_map(|word| word.strip_prefix(' '))
+        .map(singular)
+        .collect();
     if words.is_empty() {
         return entries;
     }
