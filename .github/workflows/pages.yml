@@ -10,6 +10,9 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    permissions:
+      contents: read
+      pages: read
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/rust
@@ -20,7 +23,11 @@ jobs:
       # This builds replab, and copies the lessons' recordings with today's texts. No lesson is played on servers.
       - run: cargo test --release --locked --test postgres -- --short recordings_for_the_manual
       - run: target/release/replab course target/lessons --from target/tmp/recordings
+      - id: pages
+        uses: actions/configure-pages@v5
       - run: PLAYABLE_LESSONS=target/lessons bash .ci/book
+        env:
+          SITE_PATH: ${{ steps.pages.outputs.base_path }}
       - uses: actions/upload-pages-artifact@v4
         with:
           path: target/book

@@ -25,7 +25,7 @@ RUN export DEBIAN_FRONTEND=noninteractive \
  && { apt-cache show postgresql-18 | grep -q ^Version: || /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; } \
  && apt-get install -y --no-install-recommends \
       postgresql-18 patroni python3-etcd python3-psycopg2 etcd-server etcd-client haproxy \
-      curl less nano procps tini vim-tiny \
+      curl less nano procps tini tzdata-legacy vim-tiny \
  && useradd --uid 1000 --create-home --shell /bin/bash student \
  && chmod 1777 /home/student \
  && apt-get install -y --no-install-recommends libnss-unknown \

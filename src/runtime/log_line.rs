@@ -6,7 +6,7 @@ use replab_model::escape_control_chars;
 /// Longer lines are cut: the server may log whole statements.
 const LINE_CHARS: usize = 4 * 1024;
 
-/// Severity labels (manual, "Message Severity Levels") and detail labels, besides DEBUG1 to DEBUG5.
+/// Severity labels (manual, "Message Severity Levels") and detail labels, besides DEBUG and DEBUG1 to DEBUG5.
 const SEVERITIES: [&str; 14] = [
     "LOG",
     "WARNING",
@@ -95,7 +95,7 @@ fn parse_origin(prefix: &str, severity: &str) -> Option<LogOrigin> {
 }
 
 fn is_severity(word: &str) -> bool {
-    SEVERITIES.contains(&word) || matches!(word.strip_prefix("DEBUG"), Some("1" | "2" | "3" | "4" | "5"))
+    SEVERITIES.contains(&word) || matches!(word.strip_prefix("DEBUG"), Some("" | "1" | "2" | "3" | "4" | "5"))
 }
 
 fn truncate_line(line: &str) -> &str {
@@ -122,6 +122,7 @@ mod tests {
         check("LOG:  plain", "LOG", "plain");
         check("LOG:  00000: verbose", "LOG", "verbose");
         check("LOG:  FATAL: quoted", "LOG", "FATAL: quoted");
+        check("2026 [1] DEBUG:  fine", "DEBUG", "fine");
         check("2026 [1] DEBUG2:  fine", "DEBUG2", "fine");
         check("<app|10.0.0.1>FATAL:  no", "FATAL", "no");
     }

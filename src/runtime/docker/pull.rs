@@ -7,7 +7,7 @@ use bollard::errors::Error;
 use bollard::models::CreateImageInfo;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::{Stream, StreamExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::connection::Engine;
 use super::failure::{self, error_with_hint};
@@ -57,18 +57,24 @@ async fn forward_pull_progress(
 ) -> std::result::Result<(), String> {
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
+    let mut progress_at = Instant::now();
     loop {
         let idle_timeout = if layers.are_downloaded() {
             UNPACK_TIMEOUT
         } else {
             IDLE_TIMEOUT
         };
-        match timeout(idle_timeout, messages.next()).await {
+        match timeout_at(progress_at + idle_timeout, messages.next()).await {
             Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
             Ok(Some(Err(err))) => return Err(failure::engine_error_message(&err)),
             Ok(Some(Ok(info))) => {
+                let before = layers.clone();
                 layers.record(info);
+                // With containerd's image store, the engine keeps repeating the count of a stalled download.
+                if layers != before || layers.are_downloaded() {
+                    progress_at = Instant::now();
+                }
                 report(layers.progress());
             }
         }
@@ -103,7 +109,7 @@ fn split_repository_and_tag(name: &str) -> (&str, &str) {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Layer {
     status: String,
     downloaded_bytes: u64,
@@ -117,7 +123,7 @@ impl Layer {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Layers(HashMap<String, Layer>);
 
 impl Layers {
@@ -210,6 +216,14 @@ mod tests {
         ])
         .await;
         assert!(ended.is_err(), "one layer is still to be loaded");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_repeated_byte_count_is_not_progress() {
+        let (ended, reported) = follow_lines(&[(7, "a", "Downloading"); 100]).await;
+        assert_eq!((ended.is_err(), reported.len()), (true, 9));
+        let (ended, _) = follow_lines(&[(7, "a", "Extracting"); 100]).await;
+        assert_eq!(ended, Ok(()));
     }
 
     #[test]
