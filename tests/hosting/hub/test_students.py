@@ -63,6 +63,15 @@ ACCEPTED: list[tuple[str, dict[str, str], list[int]]] = [
     ("ada,pw;ada-123", {"ada": "pw;ada-123"}, []),
     ('ada;"pw;""a,d94f15f5ef8b"', {"ada": 'pw;"a,d94f15f5ef8b'}, []),
     ("cleo;;Tutorial A\n" + ROWS, BOTH, [1]),
+    ("o'neil+db@uni.example,pw-ada-123", {"o'neil+db@uni.example": "pw-ada-123"}, []),
+    # A name may be a heading in another language.
+    ("First name,Login,Role,Password\nSandi,ada,Student,pw-ada-123\nBen,ben,Student,pw-ben-123", BOTH, []),
+    ("Name,Login,Role,Password\nSandi,sandi,Student,\nA,ada,Student,pw-ada-123\nB,ben,,pw-ben-123", BOTH, [2]),
+    ("Login,Password,assignment1\nada,pw-ada-123,3\nben,pw-ben-123,4", BOTH, []),
+    ("Login;Password\nsandi;students\n" + ROWS, {"sandi": "students", **BOTH}, []),
+    # Names keep working as passwords and as logins, but not unnoticed.
+    ("Name;Password\ncleo;Cleo de Vries\n" + ROWS, {"cleo": "Cleo de Vries", **BOTH}, [2]),
+    ("Student No.,Name,Password\n0012,Ada,pw-ada-123\n0013,Ben,pw-ben-123", BOTH, [1]),
     # Further columns are ignored.
     ("\ufeffada;pw-ada-123;Group A\nben;pw-ben-123;Group B\n", BOTH, [1]),
     ('Name;Password;\nada;pw-ada-123;"ill\nuntil;November"\nben;pw-ben-123;', BOTH, []),

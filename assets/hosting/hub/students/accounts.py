@@ -6,10 +6,13 @@ from pathlib import Path
 
 from settings import SettingError
 from students.columns import check_columns, check_password_is_one_cell
-from students.credentials import find_problem, looks_generated
+from students.credentials import find_problem, looks_generated, looks_like_name
 from students.header import Warn, check_first_account, refuse_header_without_password, split_header
+from students.headings import is_login_heading
 from students.layout import Layout, has_two_plain_columns
 from students.rows import Row, read_rows
+
+NAME_AS_PASSWORD = "this password looks like a name or a heading, which anyone could guess. Clear it, and run enrol."
 
 
 def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
@@ -21,6 +24,11 @@ def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
         rows = without_unnamed_columns(rows, warn)
 
     layout = Layout.of(header) if header else None
+    if header and layout and len(header.values) > 2 and not is_login_heading(header.cells[layout.login]):
+        warn(
+            header.message(f"column {layout.login + 1} is taken for the login names. If that is right, call it Login.")
+        )
+
     is_plain = has_two_plain_columns(header)
     # A title or another bad line must not decide what the other lines are expected to look like.
     table = [row for row in rows if not find_problem(row)]
@@ -35,10 +43,12 @@ def read_passwords(path: Path, warn: Warn) -> dict[str, str]:
                 account = validated(row)
                 check_columns(account, header, table)
 
-            if header is None and not passwords:
+            name, password = account.values
+            if looks_like_name(password):
+                warn(row.message(NAME_AS_PASSWORD))
+            elif header is None and not passwords:
                 check_first_account(account, warn)
 
-            name, password = account.values
             if name.lower() in passwords:
                 raise row.error("this login name is listed twice, and only its first line counts.")
             passwords[name.lower()] = password

@@ -4,9 +4,9 @@ import re
 
 from students.rows import Row
 
-LOGIN_NAME = re.compile(r"[a-z0-9][a-z0-9._@-]{0,63}")
+LOGIN_NAME = re.compile(r"[a-z0-9][a-z0-9._@'+-]{0,63}")
 MIN_PASSWORD_LENGTH = 8
-NAME_RULE = "a login name has up to 64 of a-z, 0-9 and . _ @ -, and no blanks."
+NAME_RULE = "a login name has up to 64 of a-z, 0-9 and . _ @ ' + -, and no blanks."
 ENROL_ADVICE = "`docker compose run --rm enrol` makes the missing passwords."
 
 # For example "2026-10-01" and "Fall2026".
@@ -46,3 +46,12 @@ def looks_generated(password: str) -> bool:
     is_numbered_word = re.fullmatch(r"[A-Z]\D+\d+", password) is not None
     has_digit = any(character.isdigit() for character in password)
     return has_digit and not is_numbered_word
+
+
+def looks_like_name(password: str) -> bool:
+    """For example "Ada Lovelace", "Lovelace, Ada" and "O'Neil"."""
+    words = re.findall(r"[^\s,.'\u2019-]+", password)
+    is_capitalized = any(word.istitle() or word.isupper() for word in words) or (
+        len(words) > 1 and not password.islower()
+    )
+    return is_capitalized and all(word.isalpha() for word in words)

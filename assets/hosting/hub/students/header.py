@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from students.credentials import ENROL_ADVICE, ID_OR_ADDRESS, LOGIN_NAME, find_problem, is_phrase, looks_generated
-from students.headings import is_other_heading, is_password_heading
+from students.headings import is_login_heading, is_other_heading, is_password_heading
 from students.rows import Row
 
 Warn = Callable[[str], None]
@@ -33,8 +33,10 @@ def split_header(rows: list[Row], warn: Warn) -> tuple[Row | None, list[Row]]:
 
 
 def find_header(rows: list[Row], warn: Warn) -> Row | None:
+    first = find_header_without_password(rows)
     for row in rows:
-        if is_header(row):
+        has_password = any(map(looks_generated, row.values)) and not is_certain_header(row)
+        if is_header(row) and not has_password and not (first and is_student_of_export(row, first)):
             return row
 
     for row in rows:
@@ -50,6 +52,18 @@ def is_header(row: Row) -> bool:
     names_password = any(is_password_heading(value) for value in row.values)
     names_other_column = any(is_other_heading(value) for value in row.values)
     return names_password and names_other_column
+
+
+def is_student_of_export(row: Row, header: Row) -> bool:
+    """A student's name may be a heading in some language, as "Sandi" is, and their role may be "Student"."""
+    is_clear_header = len(header.values) > 2 or any(map(is_login_heading, header.values))
+    fits_header = row.line_number > header.line_number and len(header.values) >= len(row.values)
+    return is_clear_header and fits_header and not is_certain_header(row)
+
+
+def is_certain_header(row: Row) -> bool:
+    """Whether the row has a heading that can't be a person's name or role."""
+    return any(is_login_heading(value) or value.lower().startswith("passw") for value in row.values)
 
 
 def is_probable_header(row: Row, rows: list[Row]) -> bool:
@@ -82,13 +96,19 @@ def find_header_without_password(rows: list[Row]) -> Row | None:
 
 def without_headers(rows: list[Row], header: Row, warn: Warn) -> list[Row]:
     """Lists that were joined have several headers."""
+    password_column = next(column for column in header.columns if is_password_heading(header.cells[column]))
     students = []
     for row in rows:
         if row.values == header.values:
             continue
-        if not is_header(row):
+
+        password = row.cells[password_column] if password_column < len(row.cells) else ""
+        repeats_heading = header.cells[password_column] in row.values
+        is_another_header = repeats_heading or (is_certain_header(row) and not looks_generated(password))
+        has_same_order = list(map(is_password_heading, row.values)) == list(map(is_password_heading, header.values))
+        if not is_header(row) or not (is_another_header or has_same_order):
             students.append(row)
-        elif list(map(is_password_heading, row.values)) == list(map(is_password_heading, header.values)):
+        elif has_same_order or is_password_heading(password):
             warn(row.message(SKIPPED_HEADER))
         else:
             warn(row.message("this header has other columns than the first one, so the lines below it got no account."))

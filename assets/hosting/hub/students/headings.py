@@ -84,6 +84,11 @@ def is_password_heading(cell: str) -> bool:
     return PASSWORD_HEADING.fullmatch(normalize(cell)) is not None
 
 
+def is_login_heading(cell: str) -> bool:
+    """A column such as Name may hold login names, but it may just as well hold surnames."""
+    return rank_as_login_heading(cell) > rank_as_login_heading("Name")
+
+
 def rank_as_login_heading(cell: str) -> int:
     """The higher, the more likely this column has the login names."""
     lines = PREFERRED_AS_LOGIN.strip().splitlines()

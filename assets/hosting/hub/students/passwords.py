@@ -5,14 +5,17 @@ import io
 import secrets
 
 from settings import SettingError
-from students.credentials import LOGIN_NAME, NAME_RULE
+from students.credentials import LOGIN_NAME, NAME_RULE, looks_like_name
 from students.header import find_header, find_header_without_password
+from students.headings import is_login_heading
 from students.layout import Layout, has_two_plain_columns
 from students.rows import Row, split_line, split_records, split_rows
 
 # These can't be confused with each other, and a spreadsheet doesn't take the result for a number or a date.
 LETTERS = "abcdefghjkmnpqrstuvwxyz"
 DIGITS = "23456789"
+
+IMPORT_ADVICE = "If this is an export, give the file another name, and run `enrol --from FILE`."
 
 
 def new_password() -> str:
@@ -30,6 +33,9 @@ def fill_in(text: str, new_names: list[str]) -> tuple[str, dict[str, str]]:
     lines = split_records(text)
     rows = split_rows(text)
     header = find_header(rows, lambda _: None) or add_password_heading(rows, lines)
+    if header is None:
+        refuse_names_as_passwords(rows)
+
     rows = split_rows("\n".join(lines))
     layout = Layout.of(header) if header else Layout(rows[0].separator if rows else ",", 0, 1, width=2)
     is_plain = has_two_plain_columns(header)
@@ -67,11 +73,22 @@ def fill_in(text: str, new_names: list[str]) -> tuple[str, dict[str, str]]:
     return "".join(line + ending for line in lines), passwords
 
 
+def refuse_names_as_passwords(rows: list[Row]) -> None:
+    pairs = [row for row in rows if len(row.values) == 2]
+    named = [row for row in pairs if looks_like_name(row.values[1])]
+    if len(named) > len(pairs) / 2:
+        advice = "If they really are passwords, make Login,Password the first line."
+        raise named[0].error(f"the second column looks like names, not passwords. {IMPORT_ADVICE} {advice}")
+
+
 def add_password_heading(rows: list[Row], lines: list[str]) -> Row | None:
     """Adds a column to a header that has none for passwords, and returns that header."""
     header = find_header_without_password(rows)
     if header is None:
         return None
+
+    if len(header.values) > 1 and not any(map(is_login_heading, header.values)):
+        raise header.error(f"it isn't clear which column has the login names. Call it Login. {IMPORT_ADVICE}")
 
     width = max(len(split_line(row.line_number, row.line, header.separator).cells) for row in rows)
     cells = header.cells + [""] * (width - len(header.cells)) + ["Password"]
