@@ -560,7 +560,10 @@ async fn run_lab_on_screen(
 async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report, mode: &RunMode) -> Result<()> {
     let lab = session.lab.clone();
     let recording = session.recorder.as_ref().map(|recorder| recorder.path.clone());
-    let recording_error = session.recorder.take().and_then(Recorder::finish);
+    let mut recorder = session.recorder.take();
+    if let Some(recorder) = &mut recorder {
+        recorder.close();
+    }
 
     let closing = async {
         if !keep_servers || lab.shared.stage != LabStage::Live {
@@ -571,6 +574,8 @@ async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report,
         Ok(print::print(&text)?)
     };
     let closed = closing.await;
+    // Removing the servers may have freed the space that a hand-in needs.
+    let recording_error = recorder.and_then(Recorder::finish);
 
     reports::write_lab_reports(&mode.reports, report, &lab, || {
         files::read_regular_file(recording.as_ref()?).ok()

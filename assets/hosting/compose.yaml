@@ -39,6 +39,8 @@ services:
     user: root
     network_mode: none
     security_opt: ["label=disable"]
+    environment:
+      TEACHERS: ${TEACHERS:-}
     volumes:
       - ${CLASS:-./class}:/class
 
@@ -54,6 +56,7 @@ services:
     volumes:
       - ${CLASS:-./class}/hand-ins:/hand-ins:ro,z
       - ${CLASS:-./class}/course:/course:ro,z
+      - ${CLASS:-./class}/teacher:/teacher:ro,z
       - ${CLASS:-./class}/grades:/grades:z
 
 networks:

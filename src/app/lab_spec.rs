@@ -190,7 +190,10 @@ pub(super) fn draw_seed(common: &GlobalOptions, name: &str, student: Option<&str
 
     let course = common.open_course()?;
     let saved = progress::saved_progress_of(&script, &course);
-    let mut bookmarks = saved.bookmarks_of(&script, &course).iter();
+    let mut bookmarks = saved
+        .bookmarks_of(&script, &course)
+        .into_iter()
+        .map(|attempt| &attempt.bookmark);
     let unfinished = bookmarks.find(|bookmark| bookmark.student() == student);
     if let Some(seed) = course.seed_of(&script.name).or_else(|| unfinished?.seed) {
         return Ok(seed);

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use replab_homework::SavedAttempt;
 use replab_model::lessons::script::{Bookmark, Script, StepKind};
 use replab_model::vocabulary::text::{count_with_noun, escape_control_chars};
 use replab_runtime::hash::{FNV_BASIS, fnv};
@@ -21,6 +22,7 @@ pub use tracker::ProgressTracker;
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
 const FILE: &str = "progress.json";
+const TITLE_PREFIX: &str = "title/";
 /// Locked while the file is read and rewritten: two labs may end at once.
 const LOCK: &str = ".progress.lock";
 
@@ -79,7 +81,7 @@ pub struct CourseProgress {
     left_at: BTreeMap<String, String>,
     /// The unfinished attempts at each lesson: one for each student, because they may share an account.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    bookmarks: BTreeMap<String, Vec<Bookmark>>,
+    bookmarks: BTreeMap<String, Vec<SavedAttempt>>,
     /// The variants of a drill that were played to the end, by the drill's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     variants_met: BTreeMap<String, BTreeSet<String>>,
@@ -107,27 +109,39 @@ impl CourseProgress {
     }
 
     /// The unfinished attempts at this lesson.
-    pub fn bookmarks_of(&self, script: &Script, course: &Course) -> &[Bookmark] {
-        self.bookmarks
-            .get(&bookmark_key(script, course))
-            .map_or(&[], Vec::as_slice)
+    pub fn bookmarks_of(&self, script: &Script, course: &Course) -> Vec<&SavedAttempt> {
+        let own_key = bookmark_key(script, course);
+        let mut found = Vec::new();
+        for (key, attempts) in &self.bookmarks {
+            found.extend(attempts.iter().filter(|saved| belongs_to(saved, key, script, &own_key)));
+        }
+        found
     }
 
     /// Replaces or removes the bookmark of whoever is playing this lesson.
     fn set_bookmark(&mut self, script: &Script, course: &Course, bookmark: Option<Bookmark>) {
-        let student = script.hand_in.as_ref().map(|hand_in| hand_in.name.as_str());
-        let bookmarks = self.bookmarks.entry(bookmark_key(script, course)).or_default();
-        bookmarks.retain(|other| other.student() != student);
-        bookmarks.extend(bookmark);
-        self.bookmarks.retain(|_, bookmarks| !bookmarks.is_empty());
+        let own_key = bookmark_key(script, course);
+        for (key, attempts) in &mut self.bookmarks {
+            attempts.retain(|saved| {
+                saved.bookmark.student() != script.student() || !belongs_to(saved, key, script, &own_key)
+            });
+        }
+
+        let saved = bookmark.map(|bookmark| SavedAttempt::new(bookmark, Some(script)));
+        self.bookmarks.entry(own_key).or_default().extend(saved);
+        self.bookmarks.retain(|_, attempts| !attempts.is_empty());
     }
 
     fn migrate_left_at(&mut self) {
         for (lesson, chapter) in std::mem::take(&mut self.left_at) {
-            self.bookmarks.entry(lesson).or_default().push(Bookmark {
+            let bookmark = Bookmark {
                 chapter: Some(chapter),
                 ..Bookmark::default()
-            });
+            };
+            self.bookmarks
+                .entry(lesson)
+                .or_default()
+                .push(SavedAttempt::new(bookmark, None));
         }
     }
 
@@ -152,8 +166,20 @@ fn key_of(script: &Script) -> &str {
 fn bookmark_key(script: &Script, course: &Course) -> String {
     match course.lesson_of(&script.name) {
         Some(_) => key_of(script).to_owned(),
-        None => format!("title/{}", script.title),
+        None => format!("{TITLE_PREFIX}{}", script.title),
     }
+}
+
+/// Whether the attempt that is stored under `key` is one at this lesson. The teacher may have corrected a typo in the
+/// title since, but "Homework 2" is no correction of "Homework 1".
+fn belongs_to(saved: &SavedAttempt, key: &str, script: &Script, own_key: &str) -> bool {
+    let (Some(old_title), Some(title)) = (key.strip_prefix(TITLE_PREFIX), own_key.strip_prefix(TITLE_PREFIX)) else {
+        return key == own_key;
+    };
+
+    let has_same_digits = old_title.matches(char::is_numeric).eq(title.matches(char::is_numeric));
+    let is_similar = has_same_digits && strsim::normalized_levenshtein(old_title, title) >= 0.7;
+    old_title == title || (is_similar && saved.has_work_of(script))
 }
 
 /// The directory of a course's progress file. For a course in a folder it depends on the title, so that the folder may
@@ -322,10 +348,8 @@ pub fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> 
     }
 
     let saved = saved_progress_of(script, course);
-    let mut bookmarks = saved.bookmarks_of(script, course).iter();
-    bookmarks
-        .find(|bookmark| bookmark.fits(script) && bookmark.has_work())
-        .map(|bookmark| bookmark.clone().adapted_to(script))
+    let attempts = saved.bookmarks_of(script, course);
+    attempts.iter().find_map(|attempt| attempt.bookmark_for(script))
 }
 
 /// Only completed lessons of the course count: none that was aborted or had chapters skipped.
@@ -401,9 +425,36 @@ mod tests {
             })
             .unwrap();
             let (saved, _) = load_progress_and_warning(dir.path()).unwrap();
-            let (migrated, adas) = saved.bookmarks_of(&script, &BUILT_IN).split_first().unwrap();
+            let attempts = saved.bookmarks_of(&script, &BUILT_IN);
+            let bookmarks: Vec<_> = attempts.iter().map(|saved| saved.bookmark.clone()).collect();
+            let (migrated, adas) = bookmarks.split_first().unwrap();
             assert_eq!(migrated.chapter.as_deref(), Some("Idle"));
             assert_eq!(adas, bookmark.as_slice());
+        }
+    }
+
+    #[test]
+    fn a_bookmark_outside_a_course_survives_a_corrected_title() {
+        let lesson = |title: &str, question: &str| {
+            let text = format!(
+                "title = '{title}'\nsummary = 'S'\nstep = [{{ ask = '{question}', choices = ['a', 'b'], answer = 1, why = 'So.' }}]"
+            );
+            replab_scenario::parse("hw.toml", &text).unwrap().script
+        };
+        let played = lesson("Standbis 1", "Is it a backup?");
+        let mut progress = CourseProgress::default();
+        progress.set_bookmark(&played, &BUILT_IN, Some(played.bookmark("lab")));
+
+        for (title, question, count) in [
+            ("Standbys 1", "Is it a backup?", 1),
+            ("Standbis 2", "Is it a backup?", 0),
+            ("Standbys 1", "Do commits wait?", 0),
+        ] {
+            assert_eq!(
+                progress.bookmarks_of(&lesson(title, question), &BUILT_IN).len(),
+                count,
+                "{title}: {question}"
+            );
         }
     }
 

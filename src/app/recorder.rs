@@ -1,5 +1,5 @@
 //! Records a running lab: writes each message to a file, with an index for seeking. On failure the recording ends and
-//! the lab continues.
+//! the lab continues. Only a hand-in is kept in memory instead, until it can be written.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -12,8 +12,11 @@ use replab_model::{Lab, Stamp};
 use replab_recording::{ChainLink, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header};
 use replab_scenario::regular_file;
 
+use self::backlog::Backlog;
 use crate::app::{files, paths};
 use crate::cli::GlobalOptions;
+
+mod backlog;
 
 /// The file name extension of recordings.
 pub const EXTENSION: &str = "replab";
@@ -30,7 +33,7 @@ const MAX_HEADER_BYTES: u64 = 64 << 10;
 pub enum RecordingTarget {
     /// Into this file, without a size limit.
     File(PathBuf),
-    /// The same for an empty file that is open for reading and writing.
+    /// The same for a hand-in, whose empty file is open for reading and writing.
     Open(PathBuf, File),
     /// Into this directory of recent recordings.
     Recent(PathBuf),
@@ -50,9 +53,11 @@ pub struct Recorder {
     closed: bool,
     /// Whether it ended because it reached `limit`.
     full: bool,
+    /// None unless this is a hand-in.
+    backlog: Option<Backlog>,
     chunk: RecordingChunk,
     chain: ChainLink,
-    /// The size of the file in bytes.
+    /// The size of the recording in bytes, including the backlog.
     written: u64,
     /// The maximum size in bytes; `u64::MAX` with `--record`.
     limit: u64,
@@ -123,6 +128,7 @@ impl Recorder {
             ended: None,
             closed: false,
             full: false,
+            backlog: matches!(target, RecordingTarget::Open(..)).then(|| Backlog::after(written)),
             chunk: RecordingChunk::hiding(home),
             chain: ChainLink::after_header(&bytes),
             written,
@@ -167,16 +173,35 @@ impl Recorder {
             return Err(io::Error::other(format!("it has reached {} MB", self.limit >> 20)));
         }
 
-        self.file.write_all(&bytes)?;
+        self.append(&bytes)?;
         self.written += bytes.len() as u64;
         self.chain.advance_past(&bytes);
         self.index.push_chunk(entry);
         Ok(())
     }
 
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match &mut self.backlog {
+            Some(backlog) => backlog.append(&self.file, bytes),
+            None => self.file.write_all(bytes)?,
+        }
+        Ok(())
+    }
+
+    /// Why the end of a hand-in isn't in its file yet; None if all of it is saved.
+    pub fn hand_in_error(&self) -> Option<&str> {
+        self.backlog.as_ref()?.error.as_deref()
+    }
+
     /// Ends the recording. Returns why it is incomplete, if `--record` asked for it.
     pub fn finish(mut self) -> Option<String> {
         self.close();
+        if let Some(backlog) = &mut self.backlog
+            && let Err(why) = backlog.finish(&self.file, &self.path)
+        {
+            return Some(why);
+        }
+
         let why = self.ended.as_ref()?;
         let was_requested = self.limit == u64::MAX;
         if !was_requested {
@@ -186,7 +211,8 @@ impl Recorder {
         Some(format!("the recording to {} ended early: {why}", self.path.display()))
     }
 
-    fn close(&mut self) {
+    /// Writes the end of the recording.
+    pub fn close(&mut self) {
         self.flush();
 
         // A recording that reached its size limit is still complete.
@@ -196,7 +222,7 @@ impl Recorder {
         }
 
         self.closed = true;
-        if let Err(error) = self.file.write_all(&self.chain.encode_end_of_recording()) {
+        if let Err(error) = self.append(&self.chain.encode_end_of_recording()) {
             self.stop_recording_early(error.to_string());
         }
     }
@@ -418,6 +444,38 @@ mod tests {
             None,
             "it ends cleanly"
         );
+    }
+
+    #[test]
+    fn a_hand_in_survives_failed_writes() {
+        for does_disk_recover in [true, false] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("a.replab");
+            let target = RecordingTarget::Open(path.clone(), create_locked(&path).unwrap());
+            let mut recorder = Recorder::start(&target, header("a")).unwrap();
+            let writable = std::mem::replace(&mut recorder.file, File::open(&path).unwrap());
+            for at in 0..3 {
+                recorder.record(&Lab::default(), Stamp(at), &Msg::Tick);
+                recorder.flush();
+                assert!(recorder.hand_in_error().is_some());
+            }
+
+            let saved = if does_disk_recover {
+                recorder.file = writable;
+                assert_eq!(recorder.finish(), None);
+                path
+            } else {
+                recorder.close();
+                recorder
+                    .backlog
+                    .as_ref()
+                    .unwrap()
+                    .copy_into(dir.path(), &recorder.file)
+                    .unwrap()
+            };
+            let (index, _) = RecordingIndex::load(&fs::read(saved).unwrap()).unwrap();
+            assert_eq!((index.last_message_at(), index.damage), (Stamp(2), None));
+        }
     }
 
     #[test]

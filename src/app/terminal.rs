@@ -24,9 +24,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::idle::IdleTimer;
 use self::screen::Screen;
+use crate::app::cmd::homework::describe_attempt_rule;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
+use crate::app::recorder::Recorder;
 use crate::app::sandboxes;
 use crate::app::session::{LabSession, Projector};
 use crate::app::share::default_route_ip;
@@ -109,6 +111,10 @@ pub async fn show_lab_until_quit(
     let shared = &session.lab.shared;
     if shared.lesson().is_none() && !shared.read_only {
         sandboxes::prepare_view(&mut screen.view, &shared.topology)?;
+    }
+
+    if shared.lesson().is_some_and(|script| script.hand_in.is_some()) {
+        screen.view.attempt_rule = Some(describe_attempt_rule(&course));
     }
 
     session.projector = Some(Projector {
@@ -246,6 +252,12 @@ impl LiveScreen<'_> {
         if self.session.classroom.sync_view(view) && view.top_window::<ShareWindow>().is_none() {
             view.windows.push(Box::new(ShareWindow::default()));
         }
+        view.hand_in_error = self
+            .session
+            .recorder
+            .as_ref()
+            .and_then(Recorder::hand_in_error)
+            .map(str::to_owned);
         view.sync_with_sandbox(&self.session.lab);
         self.advance_playback();
         self.screen

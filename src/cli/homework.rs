@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use replab_homework::{AttemptRule, is_placeholder_name};
+use replab_homework::is_placeholder_name;
 use replab_model::vocabulary::text::is_terminal_control_char;
+use replab_scenario::course::AttemptRule;
 
 use super::values::{parse_output_path, parse_writable_path};
 
@@ -45,9 +46,16 @@ pub struct GradeArgs {
     /// same title, except for hand-ins that match the course's lesson exactly.
     #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
     pub lessons: Vec<String>,
-    /// Which of a student's attempts at one lesson counts.
-    #[arg(long, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
-    pub attempt: AttemptRule,
+    /// Which of a student's attempts at one lesson counts; default: the course's rule, or else last. With first-answer, the
+    /// first result of each question and task counts, across all attempts.
+    #[arg(long, value_name = "WHICH", value_parser = attempt_rule_parser())]
+    pub attempt: Option<AttemptRule>,
+    /// The rule if neither --attempt nor the course names one. A hosted class passes this.
+    #[arg(long, hide = true, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
+    pub default_attempt: AttemptRule,
+    /// A TOML file with later due dates for single students; needs --course.
+    #[arg(long, value_name = "FILE")]
+    pub extensions: Option<PathBuf>,
     /// Write the results: .csv, .json or .html; repeatable.
     #[arg(long = "report", value_name = "FILE", value_parser = parse_grades_path)]
     pub reports: Vec<(GradesFormat, PathBuf)>,
@@ -84,12 +92,7 @@ fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
 }
 
 fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
-    PossibleValuesParser::new(["first", "last", "best", "highest"]).map(|word: String| match word.as_str() {
-        "first" => AttemptRule::First,
-        "best" => AttemptRule::Best,
-        "highest" => AttemptRule::Highest,
-        _ => AttemptRule::Last,
-    })
+    PossibleValuesParser::new(AttemptRule::ALL.map(AttemptRule::word)).try_map(|word| word.parse::<AttemptRule>())
 }
 
 /// Normalises white space, and removes the invisible characters that come with a name copied from a web page.

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_scenario::course::DueDate;
-
-use crate::AttemptRule;
+use replab_scenario::course::{AttemptRule, DueDate, Extension};
 
 /// The terms of a lesson that counts towards the total.
 #[derive(Clone, Debug, Default)]
@@ -23,4 +21,5 @@ pub struct GradingRules {
     pub assignments: BTreeMap<String, Assignment>,
     /// The login names that get a row even without a hand-in.
     pub enrolled: Vec<String>,
+    pub extensions: Vec<Extension>,
 }

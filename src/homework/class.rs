@@ -10,8 +10,8 @@ use unicode_normalization::UnicodeNormalization as _;
 
 use crate::submitter::{Submitter, is_placeholder_name};
 use crate::{
-    Assignment, Flag, FlagKind, GradedHandIn, Grades, GradingRules, LessonResults, QuestionResults, ReplayedHandIn,
-    SkippedFile, Student, TeacherLesson, attempts, login_of_seat, students,
+    Assignment, AttemptPart, Flag, FlagKind, GradedHandIn, Grades, GradingRules, LessonResults, QuestionResults,
+    ReplayedHandIn, SkippedFile, Student, TeacherLesson, login_of_seat, scores, students,
 };
 
 /// A flag names at most so many other files.
@@ -23,7 +23,6 @@ pub struct GradedFile {
     /// The name that was typed.
     pub student: String,
     pub(super) submitter: Option<Submitter>,
-    started: Option<jiff::Timestamp>,
     identity: Vec<u8>,
     pub result: GradedHandIn,
 }
@@ -33,12 +32,17 @@ impl GradedFile {
     pub fn new(file: String, played: &ReplayedHandIn, lesson: Option<&TeacherLesson>) -> Self {
         let student: String = played.hand_in.name.nfc().collect();
         let submitter = Submitter::from_path(&file);
-        let (learner, change) = match lesson {
-            Some(lesson) => {
-                let (learner, change) = lesson.evaluate(played);
-                (Some(learner), change)
-            }
-            None => (None, None),
+        let (learner, outcomes, change) = match lesson.map(|lesson| lesson.evaluate(played)) {
+            Some(evaluation) => (Some(evaluation.learner), evaluation.outcomes, evaluation.change),
+            None => (None, Vec::new(), None),
+        };
+        let part = AttemptPart {
+            first_lab: played.first_lab.clone(),
+            is_resumed: played.is_resumed,
+            started: played.started,
+            work_began: played.work_began.map(|at| played.time_of(at)),
+            is_intact: played.damage.is_none() && change.as_ref().is_none_or(|flag| !flag.needs_attention),
+            outcomes,
         };
 
         let mut flags = Vec::new();
@@ -56,14 +60,10 @@ impl GradedFile {
                 format!("pass the file for \"{title}\" with --lesson"),
             );
         }
-        if let Some(change) = change {
-            flag(FlagKind::ChangedLesson, change);
-        }
+        flags.extend(change);
         if let Some(why) = &played.damage {
-            flag(
-                FlagKind::DamagedFile,
-                format!("{why}; graded up to {}", played.now.format_elapsed()),
-            );
+            let why = format!("{why}; graded up to {}", played.now.format_elapsed());
+            flags.push(Flag::new(FlagKind::DamagedFile, why));
         }
 
         let mut result = GradedHandIn {
@@ -75,7 +75,7 @@ impl GradedFile {
             flags,
             points_on_time: learner.as_ref().map_or(0, |learner| learner.points),
             learner,
-            part: played.part.clone(),
+            part,
         };
         // A seat writes each result at once, and no upload can have cut its file off.
         if played.is_unclosed && login_of_seat(&result.file).is_some() {
@@ -85,20 +85,13 @@ impl GradedFile {
         Self {
             student,
             submitter,
-            started: played.started,
             identity: played.identity.clone(),
             result,
         }
     }
 
-    /// Counts the points at the due date, and checks the seed.
-    pub fn apply_assignment(&mut self, assignment: &Assignment, mut played: ReplayedHandIn, lesson: &TeacherLesson) {
-        if let Some(due) = &assignment.due {
-            played.forget_results_after(due.timestamp());
-            let (on_time, _) = lesson.evaluate(&played);
-            self.result.points_on_time = on_time.points;
-        }
-
+    /// Flags a drill that was played with another fault than the assigned one.
+    pub fn check_seed(&mut self, assignment: &Assignment, played: &ReplayedHandIn) {
         if let (Some(seed), Some(drill)) = (assignment.seed, &played.script.drill) {
             let variant_of = |seed| Drill::index_for_seed(seed, drill.variants.len());
             if variant_of(seed) != variant_of(drill.seed) {
@@ -150,13 +143,24 @@ impl Grades {
         skipped: Vec<SkippedFile>,
         rules: &GradingRules,
     ) -> Self {
-        files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
+        files.sort_by(|a, b| (a.result.part.started, &a.result.file).cmp(&(b.result.part.started, &b.result.file)));
         flag_identical_recordings(&mut files);
         for lesson in lessons {
             flag_other_editions(&mut files, lesson);
         }
 
         let mut students = students::collect(files, &skipped, &rules.enrolled);
+        for extension in &rules.extensions {
+            for student in students
+                .iter_mut()
+                .filter(|student| student.is_called(&extension.student))
+            {
+                student
+                    .extensions
+                    .insert(extension.part.clone(), extension.due.timestamp());
+            }
+        }
+
         let lessons: Vec<LessonResults> = lessons
             .iter()
             .map(|lesson| score_lesson(lesson, &mut students, rules))
@@ -177,31 +181,30 @@ impl Grades {
 /// Adds a lesson's points to each student, and returns its column.
 fn score_lesson(lesson: &TeacherLesson, students: &mut [Student], rules: &GradingRules) -> LessonResults {
     let assignment = rules.assignments.get(&lesson.name);
-    let assigned = assignment.is_some() || rules.assignments.is_empty();
-    let due = assignment.and_then(|terms| terms.due.as_ref()).map(DueDate::timestamp);
+    let column = LessonResults {
+        lesson: lesson.name.clone(),
+        title: lesson.scenario.script.title.clone(),
+        fingerprint: lesson.fingerprint.clone(),
+        max_points: lesson.max_points(),
+        assigned: assignment.is_some() || rules.assignments.is_empty(),
+        part: assignment.and_then(|terms| terms.part.clone()),
+        due: assignment.and_then(|terms| terms.due.as_ref()).map(DueDate::timestamp),
+        questions: question_results(students, &lesson.name),
+    };
 
-    for student in students.iter_mut() {
-        let Some(score) = attempts::score(student, &lesson.name, due, rules.attempt) else {
+    for student in students {
+        let due = student.due_date(&column);
+        let Some(score) = scores::score_and_mark(student, &lesson.name, due, rules.attempt) else {
             continue;
         };
-        student.points += student.result_for(&lesson.name).map_or(0, GradedHandIn::points);
-        if assigned {
+        student.points += score.points;
+        if column.assigned {
             student.points_on_time += score.points_on_time;
             student.points_late += score.points_late;
         }
         student.scores.push(score);
     }
-
-    LessonResults {
-        lesson: lesson.name.clone(),
-        title: lesson.scenario.script.title.clone(),
-        fingerprint: lesson.fingerprint.clone(),
-        max_points: lesson.max_points(),
-        assigned,
-        part: assignment.and_then(|terms| terms.part.clone()),
-        due: due.map(|due| due.to_string()),
-        questions: question_results(students, &lesson.name),
-    }
+    column
 }
 
 /// Flags the hand-ins of a built-in lesson whose edition has another maximum than the lesson's column.

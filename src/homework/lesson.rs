@@ -7,13 +7,26 @@
 use std::cmp::Reverse;
 
 use replab_model::Stamp;
+use replab_model::lessons::condition::Metric;
 use replab_model::lessons::script::{Drill, Script, Step, StepKind};
 use replab_model::vocabulary::text::clip_chars;
 use replab_report::learner::LearnerReport;
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 
-use crate::ReplayedHandIn;
-use crate::pairing::{pair_goals, pair_questions, shared_steps, translate_choice};
+use crate::attempts::{GradedStep, Outcome};
+use crate::pairing::{Outline, Pair, shared_steps, shared_words_percent};
+use crate::{Flag, FlagKind, ReplayedHandIn};
+
+/// A lesson with another title is taken for a corrected version only if it has kept this percentage of its words.
+const SAME_LESSON_PERCENT: usize = 67;
+
+/// A hand-in's results by the teacher's lesson.
+pub(super) struct Evaluation {
+    pub learner: LearnerReport,
+    pub outcomes: Vec<Outcome>,
+    /// How the played lesson differs.
+    pub change: Option<Flag>,
+}
 
 /// A lesson to grade by.
 #[derive(Clone, Debug)]
@@ -76,6 +89,27 @@ impl TeacherLesson {
             .map(|(_, best)| best)
     }
 
+    /// The lesson whose title and texts have both been corrected since the hand-in was played. It has nearly the same
+    /// words, and either the same file name or the same questions and tasks.
+    pub fn find_retitled<'a>(lessons: impl Iterator<Item = &'a Self>, played: &ReplayedHandIn) -> Option<&'a Self> {
+        let played_texts = texts_of(&played.script);
+        let may_be_same = |lesson: &&Self| {
+            let change = lesson.evaluate(played).change;
+            lesson.name == played.script.file_stem() || change.is_none_or(|flag| !flag.needs_attention)
+        };
+        lessons
+            .filter(may_be_same)
+            .map(|lesson| {
+                (
+                    shared_words_percent(&texts_of(lesson.script_for(played)), &played_texts),
+                    lesson,
+                )
+            })
+            .filter(|(percent, _)| *percent >= SAME_LESSON_PERCENT)
+            .max_by_key(|(percent, _)| *percent)
+            .map(|(_, lesson)| lesson)
+    }
+
     /// Whether the hand-in was played with this lesson's cluster and steps.
     pub fn matches_exactly(&self, played: &ReplayedHandIn) -> bool {
         self.describe_change(played).is_none()
@@ -91,7 +125,7 @@ impl TeacherLesson {
         let likeness = |ours: &&Script| {
             let theirs = &played.script;
             Reverse([
-                !pair_goals(ours, theirs).is_empty(),
+                !Outline::of(ours).pair_goals(&played.outline).is_empty(),
                 ours.drill.as_ref().map(Drill::variant) == theirs.drill.as_ref().map(Drill::variant),
                 cause_of(ours) == cause_of(theirs),
             ])
@@ -133,29 +167,21 @@ impl TeacherLesson {
         }
     }
 
-    /// The result of a hand-in, and how its lesson differs from this one.
-    pub(super) fn evaluate(&self, played: &ReplayedHandIn) -> (LearnerReport, Option<String>) {
+    pub(super) fn evaluate(&self, played: &ReplayedHandIn) -> Evaluation {
         let mut script = self.script_for(played).clone();
-        let mut pairs = pair_questions(&script, &played.script);
+        let outline = Outline::of(&script);
+        let mut pairs = outline.pair_questions(&played.outline);
         if self.has_cluster_of(played) {
-            pairs.extend(pair_goals(&script, &played.script));
+            pairs.extend(outline.pair_goals(&played.outline));
         }
 
         let record = &played.script.learner;
         script.learner = record.clone();
         script.learner.attempt = None;
         script.learner.steps.clear();
-        for (ours, theirs) in &pairs {
-            let mut result = record.of_step(*theirs, played.now);
-            if let Some(question) = script.question_at_step(*ours)
-                && let Some(asked) = played.script.question_at_step(*theirs)
-            {
-                result.first_answer = result
-                    .first_answer
-                    .and_then(|choice| translate_choice(question, asked, choice));
-            }
-
-            script.learner.steps.insert(*ours, result);
+        for pair in &pairs {
+            let result = pair.translate(record.of_step(pair.theirs, played.now));
+            script.learner.steps.insert(pair.ours, result);
         }
 
         script.drill.clone_from(&played.script.drill);
@@ -171,11 +197,70 @@ impl TeacherLesson {
             1 => "1 question or task is affected, and earns no points".to_owned(),
             unpaired => format!("{unpaired} questions or tasks are affected, and earn no points"),
         };
-        let change = self
-            .describe_change(played)
-            .map(|what| format!("it differs from {} in {what}; {effect}", self.name));
-        (report, change)
+        let is_same_work =
+            outline.is_same_work(&played.outline, &pairs) && views_of_tasks(&script).eq(views_of_tasks(&played.script));
+        let change = self.describe_change(played).map(|what| Flag {
+            kind: FlagKind::ChangedLesson,
+            why: format!("it differs from {} in {what}; {effect}", self.name),
+            needs_attention: !is_same_work,
+        });
+        Evaluation {
+            outcomes: outcomes(&script, &report, &pairs, played),
+            learner: report,
+            change,
+        }
     }
+}
+
+/// The questions and tasks of our `script` whose points are decided.
+fn outcomes(script: &Script, report: &LearnerReport, pairs: &[Pair], played: &ReplayedHandIn) -> Vec<Outcome> {
+    let mut questions = report.questions.iter().enumerate();
+    let mut tasks = report.tasks.iter().enumerate();
+    let outcome_of = |(at, step): (usize, &Step)| {
+        let (step, effort) = match step.kind {
+            StepKind::Ask(_) => questions
+                .next()
+                .map(|(n, question)| (GradedStep::Question(n), question.effort))?,
+            StepKind::Goal { .. } => tasks.next().map(|(n, task)| (GradedStep::Task(n), task.effort))?,
+            _ => return None,
+        };
+        let pair = pairs.iter().find(|pair| pair.ours == at)?;
+        let decision = played.decisions.get(&pair.theirs)?;
+        Some(Outcome {
+            step,
+            points: effort.points,
+            at: played.time_of(decision.at),
+            is_carried: decision.is_carried,
+            is_doubtful: pair.is_doubtful,
+        })
+    };
+    script.steps.iter().enumerate().filter_map(outcome_of).collect()
+}
+
+/// What the screen gives away during each task.
+fn views_of_tasks(script: &Script) -> impl Iterator<Item = (&[Metric], [bool; 3])> {
+    let tasks = script
+        .steps
+        .iter()
+        .filter(|step| matches!(step.kind, StepKind::Task(_)));
+    tasks.map(|task| {
+        (
+            &task.show[..],
+            [task.hides_journal, task.hides_panels, task.reveals_causes],
+        )
+    })
+}
+
+fn texts_of(script: &Script) -> String {
+    let mut texts = vec![script.title.clone()];
+    for (_, step) in shared_steps(script) {
+        match step.kind {
+            StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => texts.push(text),
+            StepKind::Ask(question) => texts.extend([question.text, question.choices.join(" "), question.why]),
+            _ => {}
+        }
+    }
+    texts.join(" ")
 }
 
 fn edition_for(scenario: &Scenario, major: Option<u32>) -> &Script {

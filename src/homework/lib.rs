@@ -11,15 +11,21 @@ mod lesson;
 mod pairing;
 pub mod render;
 mod replay;
+mod saved_attempt;
+mod scores;
 mod students;
 mod submitter;
 
+use std::collections::BTreeMap;
+
 pub use assignment::{Assignment, GradingRules};
-pub use attempts::AttemptRule;
+pub use attempts::{AttemptPart, Score, score};
 pub use class::GradedFile;
 pub use lesson::TeacherLesson;
 use replab_report::learner::LearnerReport;
-pub use replay::{AttemptPart, MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
+use replab_scenario::course::AttemptRule;
+pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
+pub use saved_attempt::SavedAttempt;
 use serde::Serialize;
 pub use submitter::{is_placeholder_name, login_of_seat};
 
@@ -52,8 +58,7 @@ pub struct LessonResults {
     pub assigned: bool,
     /// The title of its part, if a course assigns it.
     pub part: Option<String>,
-    /// In RFC 3339.
-    pub due: Option<String>,
+    pub due: Option<jiff::Timestamp>,
     /// The questions that were answered, the one with the highest share of wrong answers first.
     pub questions: Vec<QuestionResults>,
 }
@@ -73,6 +78,8 @@ pub struct QuestionResults {
 pub struct LessonScore {
     /// [`LessonResults::lesson`].
     pub lesson: String,
+    /// Whenever they were earned.
+    pub points: u32,
     /// The points that were earned by the due date; without one, all.
     pub points_on_time: u32,
     /// What later work would add.
@@ -89,7 +96,12 @@ pub struct Student {
     pub platform_name: Option<String>,
     /// Their number there. Moodle has one for each assignment, and this is the first.
     pub platform_id: Option<String>,
-    /// The sum over the hand-ins that count.
+    /// Whether `platform_id` is a user ID of Canvas.
+    #[serde(skip)]
+    has_canvas_id: bool,
+    /// Their own due dates, by the title of the part.
+    pub extensions: BTreeMap<String, jiff::Timestamp>,
+    /// The sum over all lessons.
     pub points: u32,
     /// The points that were earned in the assigned lessons by their due dates.
     pub points_on_time: u32,
@@ -137,16 +149,30 @@ impl Student {
         }
     }
 
+    /// Whether a teacher means this student by a login, an ID or a name. Anybody can type a name, so that only counts
+    /// without a platform.
+    pub fn is_called(&self, name: &str) -> bool {
+        let own_name = self.platform_name.as_ref().unwrap_or(&self.name);
+        self.platform_id.as_deref() == Some(name)
+            || students::comparable_name(own_name) == students::comparable_name(name)
+    }
+
+    /// When this lesson is due for them.
+    fn due_date(&self, lesson: &LessonResults) -> Option<jiff::Timestamp> {
+        let extended = self.extensions.get(lesson.part.as_ref()?);
+        lesson.due.max(extended.copied())
+    }
+
     /// None without a hand-in for this lesson.
     pub fn score_in(&self, lesson: &str) -> Option<&LessonScore> {
         self.scores.iter().find(|score| score.lesson == lesson)
     }
 
-    /// The hand-in that counts for a lesson.
+    /// The latest hand-in that counts for a lesson.
     pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
         self.hand_ins
             .iter()
-            .find(|hand_in| hand_in.counts && hand_in.lesson.as_deref() == Some(lesson))
+            .rfind(|hand_in| hand_in.counts && hand_in.lesson.as_deref() == Some(lesson))
     }
 }
 
@@ -167,14 +193,10 @@ pub struct GradedHandIn {
     /// The points that it had at the due date; without one, all.
     pub points_on_time: u32,
     #[serde(skip)]
-    part: AttemptPart,
+    pub part: AttemptPart,
 }
 
 impl GradedHandIn {
-    pub fn points(&self) -> u32 {
-        self.learner.as_ref().map_or(0, |learner| learner.points)
-    }
-
     /// Notes that the file's damage, if it has any, has cost no result.
     fn excuse_damage(&mut self) {
         for flag in &mut self.flags {

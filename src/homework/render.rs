@@ -46,6 +46,9 @@ fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
     if student.points_late > 0 {
         total += &format!(" (+{} late)", student.points_late);
     }
+    if !student.extensions.is_empty() {
+        total += " (extension)";
+    }
     if urgent_flags(student).next().is_some() {
         total += " !";
     }
@@ -271,10 +274,10 @@ pub fn render_html(grades: &Grades) -> String {
         .map(|file| ReportRow::new(tone(file.needs_attention), [&file.file, &file.why]));
 
     let lessons = shown_lessons(grades).map(|lesson| {
-        let due = lesson.due.as_deref().unwrap_or("-");
+        let due = lesson.due.map_or("-".to_owned(), |due| due.to_string());
         ReportRow::new(
             Tone::Plain,
-            [lesson.lesson.as_str(), &lesson.title, due, &lesson.fingerprint],
+            [lesson.lesson.as_str(), &lesson.title, &due, &lesson.fingerprint],
         )
     });
 
@@ -309,15 +312,12 @@ fn write_hand_in(page: &mut Markup, student: &str, hand_in: &GradedHandIn) {
 
     let score = LessonScore {
         lesson: lesson.clone(),
+        points: learner.points,
         points_on_time: hand_in.points_on_time,
         points_late: learner.points.saturating_sub(hand_in.points_on_time),
         finished: learner.finished,
     };
-    let note = if hand_in.part.carried.is_some() {
-        "; resumed"
-    } else {
-        ""
-    };
+    let note = if hand_in.part.is_resumed { "; resumed" } else { "" };
     let summary = format!("{student}, {lesson}: {}{note}", result_cell(&score, learner));
     page.open("details", &[]).text_element("summary", &[], &summary);
 

@@ -1,15 +1,18 @@
 //! Replays a hand-in's messages. The effects that `update` asks for are dropped.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{HandIn, Script, StepRecord};
+use replab_model::lessons::script::{HandIn, Script};
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars, update};
 use replab_recording::bounded::{self, ReadError};
 use replab_recording::{Header, RecordingError};
 use sha2::{Digest as _, Sha256};
+
+use crate::pairing::Outline;
 
 /// No more of a file is read: some five hours of a lesson.
 pub const MAX_FILE_BYTES: u64 = 32 << 20;
@@ -44,42 +47,33 @@ pub struct ReplayedHandIn {
     pub damage: Option<String>,
     /// Whether the only damage is that its lab didn't close it.
     pub is_unclosed: bool,
-    pub part: AttemptPart,
-    /// When the points of each step were decided, including the time for which the machine had slept.
-    decided_at: BTreeMap<usize, Stamp>,
+    /// The ID of the lab in which the attempt began.
+    pub first_lab: String,
+    pub is_resumed: bool,
+    /// When the student first did more than read.
+    pub(super) work_began: Option<Stamp>,
+    /// By the index of the step.
+    pub(super) decisions: BTreeMap<usize, Decision>,
+    pub(super) outline: Outline,
+}
+
+/// How a step's points were decided.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Decision {
+    /// It includes the time for which the machine had slept.
+    pub at: Stamp,
+    /// Whether the result came with a bookmark.
+    pub is_carried: bool,
 }
 
 impl ReplayedHandIn {
-    /// Forgets the results that came after this moment, and all of them if the lab's start is unknown.
-    pub(super) fn forget_results_after(&mut self, due: jiff::Timestamp) {
-        let is_on_time = |at: &Stamp| {
-            self.started
-                .is_some_and(|started| i128::from(at.0) <= due.duration_since(started).as_micros())
-        };
-        self.script
-            .learner
-            .steps
-            .retain(|step, _| self.decided_at.get(step).is_some_and(is_on_time));
+    /// The time by the student's clock. If the lab's start is unknown, everything is late.
+    pub(super) fn time_of(&self, Stamp(us): Stamp) -> jiff::Timestamp {
+        let time = self
+            .started
+            .and_then(|started| started.checked_add(Duration::from_micros(us)).ok());
+        time.unwrap_or(jiff::Timestamp::MAX)
     }
-}
-
-/// What decides the points of each step, by its index.
-type Outcomes = Vec<(usize, StepRecord)>;
-
-fn outcomes(records: impl IntoIterator<Item = (usize, StepRecord)>) -> Outcomes {
-    let decided = records.into_iter().filter(|(_, record)| record.has_outcome());
-    decided.map(|(step, record)| (step, record.outcome())).collect()
-}
-
-/// What links a hand-in to the others of its attempt.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AttemptPart {
-    /// The ID of the lab in which the attempt began.
-    pub first_lab: String,
-    /// The results with which the lesson was resumed; None if it wasn't.
-    pub carried: Option<Outcomes>,
-    /// The results at the end.
-    pub outcomes: Outcomes,
 }
 
 /// Why the replay refuses a message that could be read.
@@ -121,8 +115,9 @@ struct Replay {
     messages: usize,
     identity: Sha256,
     slept_us: u64,
-    carried: Option<Outcomes>,
-    decided_at: BTreeMap<usize, Stamp>,
+    is_resumed: bool,
+    work_began: Option<Stamp>,
+    decisions: BTreeMap<usize, Decision>,
 }
 
 impl Replay {
@@ -141,21 +136,26 @@ impl Replay {
         if let Msg::Slept(ms) = msg {
             self.slept_us = self.slept_us.saturating_add(ms.saturating_mul(1_000));
         }
-        if let Msg::Resume(bookmark) = &msg {
-            let records = bookmark.results.iter().map(|saved| (saved.step, saved.record));
-            if self.carried.replace(outcomes(records)).is_some() {
+        let is_carried = matches!(msg, Msg::Resume(_));
+        if is_carried {
+            if self.is_resumed {
                 return Err(ReplayError::OutOfOrder);
             }
+            self.is_resumed = true;
+            // The bookmark may overwrite results, so all of them need to be confirmed.
+            self.decisions.clear();
         }
 
         self.messages += 1;
         update(&mut self.lab, at, msg);
         if let Some(script) = self.lab.shared.lesson() {
+            let at = Stamp(at.0.saturating_add(self.slept_us));
+            if self.work_began.is_none() && script.learner.has_work() {
+                self.work_began = Some(at);
+            }
             for (step, record) in &script.learner.steps {
                 if record.has_outcome() {
-                    self.decided_at
-                        .entry(*step)
-                        .or_insert(Stamp(at.0.saturating_add(self.slept_us)));
+                    self.decisions.entry(*step).or_insert(Decision { at, is_carried });
                 }
             }
         }
@@ -199,11 +199,6 @@ impl Replay {
         };
 
         hand_in.name = normalize_name(&hand_in.name);
-        let part = AttemptPart {
-            first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
-            carried: self.carried,
-            outcomes: outcomes(script.learner.steps.clone()),
-        };
         script.restore_order_of_causes();
 
         let major_digits = shared.postgres.split(|c: char| !c.is_ascii_digit()).next();
@@ -213,6 +208,8 @@ impl Replay {
             hand_in,
             started: header.started.parse().ok(),
             version: clip_chars(&header.replab, NAME_CHARS),
+            first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
+            outline: Outline::of(&script),
             script,
             topology: shared.topology,
             writer: self.writer,
@@ -221,8 +218,9 @@ impl Replay {
             identity: self.identity.finalize().to_vec(),
             damage,
             is_unclosed: matches!(error, Some(ReadError::NoEnd)),
-            part,
-            decided_at: self.decided_at,
+            is_resumed: self.is_resumed,
+            work_began: self.work_began,
+            decisions: self.decisions,
         })
     }
 }

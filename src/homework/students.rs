@@ -101,6 +101,7 @@ fn new_student(file: &GradedFile) -> Student {
         name: file.student.clone(),
         platform_name: submitter.map(|submitter| submitter.name.clone()),
         platform_id: submitter.map(|submitter| submitter.id.clone()),
+        has_canvas_id: submitter.is_some_and(Submitter::has_canvas_id),
         ..Student::default()
     }
 }
@@ -236,7 +237,7 @@ fn folder_of(file: &GradedFile) -> &str {
 }
 
 /// A name in lower case and decomposed, so that Émile sorts with E.
-fn comparable_name(name: &str) -> String {
+pub(super) fn comparable_name(name: &str) -> String {
     name.to_lowercase().nfd().collect()
 }
 

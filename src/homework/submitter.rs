@@ -65,6 +65,13 @@ impl Submitter {
         self.file_id.is_none()
     }
 
+    /// Whether `id` is a user ID of Canvas. A second number that may be a year suggests that the student named the file.
+    pub(super) fn has_canvas_id(&self) -> bool {
+        self.file_id
+            .as_ref()
+            .is_some_and(|number| !matches!(number.parse(), Ok(2000..=2099_u32)))
+    }
+
     /// `anon_Xk3pQ_98765_hw.replab`, which Canvas writes with anonymous grading.
     fn from_anonymous_canvas(part: &str) -> Option<Self> {
         let words: Vec<&str> = part.split('_').filter(|word| *word != "LATE").collect();

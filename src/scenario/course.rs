@@ -8,11 +8,15 @@ use replab_model::vocabulary::text::{shell_quote_if_needed, toml_file_stem};
 
 use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
 
+mod attempt_rule;
 mod due_date;
+mod extensions;
 mod file;
 mod language;
 
+pub use attempt_rule::AttemptRule;
 pub use due_date::DueDate;
+pub use extensions::Extension;
 pub use language::Language;
 
 /// The name of the file that makes a folder a course.
@@ -42,6 +46,8 @@ pub struct Course {
     pub stages: Vec<Stage>,
     /// Whether its built-in lessons have the numbers and the progress that they have in the built-in course.
     pub extends_built_in: bool,
+    /// None if the course doesn't state one.
+    pub attempt: Option<AttemptRule>,
 }
 
 /// A section of the core path.

@@ -281,12 +281,40 @@ pub static COURSE: TableSchema = TableSchema {
             FieldKind::Flag,
             "whether built-in lessons keep their numbers and their progress",
         ),
+        optional_field(
+            "attempt",
+            FieldKind::Text,
+            "what counts if a student plays a lesson several times",
+        ),
         optional_field("part", FieldKind::Tables(&PART), "the parts, in order"),
         optional_field(
             "stage",
             FieldKind::Tables(&STAGE),
             "the stages of the core path, in order",
         ),
+    ],
+};
+
+/// The file of `grade --extensions`.
+pub static EXTENSIONS: TableSchema = TableSchema {
+    what: "a list of extensions",
+    fields: &[optional_field(
+        "extension",
+        FieldKind::Tables(&EXTENSION),
+        "a later due date for one student",
+    )],
+};
+
+static EXTENSION: TableSchema = TableSchema {
+    what: "an extension",
+    fields: &[
+        required_field(
+            "student",
+            FieldKind::Text,
+            "their login, name or ID, as the grades show it",
+        ),
+        required_field("part", FieldKind::Text, "the title of a part of the course"),
+        required_field("due", FieldKind::Date, "the new due date, with a time zone"),
     ],
 };
 

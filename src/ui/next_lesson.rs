@@ -41,6 +41,10 @@ impl NextLesson {
 impl View {
     /// The lesson after this one, as `replab play` takes it; or why there is none. A class's own order comes first.
     pub(super) fn next_lesson_name(&self, script: &Script) -> Result<String, String> {
+        if self.hand_in_error.is_some() {
+            return Err("this lesson's hand-in isn't saved yet".to_owned());
+        }
+
         let next = match (&self.class, &self.next_lesson) {
             (Some(class), _) => class.next.clone(),
             (None, NextLesson::BuiltIn) => BUILT_IN.next_after(&script.name, false).map(|next| next.source.clone()),

@@ -292,6 +292,10 @@ pub struct View {
     pub class: Option<Schedule>,
     pub next_lesson: NextLesson,
     pub saved_progress: SavedProgress,
+    /// Which attempt counts, in a sentence; None unless the lesson is handed in.
+    pub attempt_rule: Option<String>,
+    /// Why the hand-in can't be written at the moment.
+    pub hand_in_error: Option<String>,
     /// The lesson's step at which `y` last copied a command, and the index of that command.
     pub copied_command: Option<(usize, usize)>,
     /// The audience, while the lab is shared.

@@ -1,7 +1,9 @@
 //! `replab grade` on simulated hand-ins: results, flags, folders as course platforms export them, and hostile files.
 
+mod corrections;
 mod drills;
 mod editions;
+mod random_terms;
 mod students;
 mod term;
 
@@ -136,10 +138,12 @@ fn a_platforms_export_is_graded_and_its_problems_are_named() {
 #[test]
 fn the_attempt_that_counts_follows_the_rule() {
     let damaged = played("A", 4, 1);
+    let mut only_a_hint = Lab::of_file(LESSON, true);
+    only_a_hint.key(Playback::Hint);
     let desk = Desk::new(&[
         ("z", played("A", 1, 0)),
         ("y", played("A", 2, 1)),
-        ("x", hand_in("A", 3, &Lab::of_file(LESSON, true))),
+        ("x", hand_in("A", 3, &only_a_hint)),
         ("w", damaged[..damaged.len() - 1].to_vec()),
     ]);
 

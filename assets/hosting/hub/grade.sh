@@ -12,8 +12,7 @@ if [ -z "$(find /hand-ins -type f -print -quit)" ]; then
   exit 2
 fi
 
-# Each opening of a lesson leaves a hand-in, so the last one may be only a look at its first page.
-case " $* " in *" --attempt"*) ;; *) set -- --attempt highest "$@" ;; esac
+if [ -e /teacher/extensions.toml ]; then set -- --extensions /teacher/extensions.toml "$@"; fi
 case " $* " in *" --gradebook"*) ;; *) set -- --gradebook /grades/gradebook.csv "$@" ;; esac
 
-exec replab grade /hand-ins --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"
+exec replab grade /hand-ins --default-attempt highest --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"

@@ -151,8 +151,9 @@ def load_own_config(c: Config) -> None:
 
 def configure(c: Config) -> None:
     teacher_uid = CLASS.stat().st_uid
-    if not COURSE.exists():
-        folders.create_folder(COURSE, teacher_uid, 0o755)
+    for folder in [COURSE, CLASS / "teacher"]:
+        if not folder.exists():
+            folders.create_folder(folder, teacher_uid, 0o755)
     folders.prepare_class()
 
     idle_seconds = round(settings.number("IDLE_MINUTES", 0.1, float) * 60)

@@ -11,7 +11,7 @@ use lessons::Lessons;
 use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
 use replab_homework::{GradedFile, Grades, GradingRules, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
 
-use crate::app::print::{print, print_json};
+use crate::app::print::{print, print_json, print_message};
 use crate::cli::output_file::{self, FileKind};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 
@@ -29,7 +29,12 @@ const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Grades the hand-ins. Flags and skipped files don't change the exit code.
 pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
-    let lessons = Lessons::load(&args.lessons, &common.open_course()?)?;
+    let course = common.open_course()?;
+    let extensions = match &args.extensions {
+        Some(path) => course.read_extensions(path)?,
+        None => Vec::new(),
+    };
+    let lessons = Lessons::load(&args.lessons, &course)?;
     let mut found = find_files(&args.folders)?;
     found.exclude_seats(&args.exclude);
 
@@ -49,7 +54,8 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
     let has_hand_ins = !files.is_empty();
     let rules = GradingRules {
-        attempt: args.attempt,
+        attempt: args.attempt.or(course.attempt).unwrap_or(args.default_attempt),
+        extensions,
         assignments: lessons.counted_assignments(&played),
         enrolled: found.seats.into_iter().collect(),
     };
@@ -59,6 +65,16 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         print_json(&grades)?;
     } else if !common.quiet {
         print(&render_text(&grades))?;
+    }
+
+    for extension in &rules.extensions {
+        let name = &extension.student;
+        let count = grades.students.iter().filter(|student| student.is_called(name)).count();
+        if count != 1 {
+            print_message(&format!(
+                "the extension for \"{name}\" applies to {count} students: use the login, name or ID that the table shows"
+            ))?;
+        }
     }
 
     if !has_hand_ins {
@@ -142,7 +158,7 @@ fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, 
     let mut graded = GradedFile::new(path.display().to_string(), &played, lesson);
     if let Some(lesson) = lesson {
         if let Some(assignment) = lessons.assignments.get(&lesson.name) {
-            graded.apply_assignment(assignment, played, lesson);
+            graded.check_seed(assignment, &played);
         } else if lessons.is_unassigned(lesson) {
             graded.flag_as_unassigned(lesson);
         }

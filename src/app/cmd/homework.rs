@@ -10,11 +10,13 @@ use replab_model::escape_control_chars;
 use replab_model::lessons::script::HandIn;
 use replab_model::vocabulary::text::count_with_noun;
 use replab_report::learner::LearnerReport;
+use replab_scenario::course::{AttemptRule, Course};
 use replab_scenario::{Consent, Edition, StudentCopy};
 
 use crate::app::headless::RunMode;
 use crate::app::lab_spec::LabSpec;
 use crate::app::print::{print, print_message};
+use crate::app::share::seat;
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
 
@@ -22,6 +24,29 @@ mod automatic;
 mod hand_in_file;
 
 pub(in crate::app) use automatic::{AutomaticHandIns, OpenHandIn};
+
+/// The rule by which this student's hand-ins are graded, unless the teacher passes `--attempt`.
+pub(in crate::app) fn attempt_rule(course: &Course) -> AttemptRule {
+    match course.attempt {
+        Some(rule) => rule,
+        // assets/hosting/hub/grade.sh has the same default.
+        None if seat::login().is_some() => AttemptRule::Highest,
+        None => AttemptRule::default(),
+    }
+}
+
+/// That rule, for the dialogs of a lesson that is handed in.
+pub(in crate::app) fn describe_attempt_rule(course: &Course) -> String {
+    let rule = attempt_rule(course);
+    let mut text = rule.describe().to_owned();
+    if !matches!(rule, AttemptRule::Highest | AttemptRule::FirstAnswer) {
+        text += " After a crash, resume the attempt so that it counts.";
+    }
+    if course.attempt.is_none() {
+        text += " Your teacher may choose another rule.";
+    }
+    text
+}
 
 /// Writes a lesson without its solutions and notes.
 pub fn write_student_copy(
@@ -197,7 +222,7 @@ fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
     parts.push(state.to_owned());
 
     let mut advice = "Hand in this file as it is.".to_owned();
-    if played.part.carried.is_some() {
+    if played.is_resumed {
         advice += " It continues your earlier work, so hand in the earlier files too.";
     }
     if !learner.finished {

@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use color_eyre::eyre::Result;
+use color_eyre::eyre::{Result, bail};
 use replab_model::escape_control_chars;
 use replab_ui::class::notes::Notes;
 use replab_ui::input::keys::{Key, KeyInput};
 use tokio::time::interval;
 
 use crate::app::print::{print, print_or_exit};
+use crate::app::share::seat;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::{self, RequestBody};
 use crate::app::socket_client::{self, LabConnection};
 use crate::app::terminal::screen::Screen;
 use crate::app::terminal::suspend;
-use crate::cli::{GlobalOptions, exit};
+use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// How often to poll for the next lab.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -126,6 +127,12 @@ async fn show_notes_until_quit_or_end(
 /// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits
 /// with its lab.
 pub async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+    if seat::belongs_to_student() {
+        bail!(UsageError(
+            "in a hosted class, only the logins in TEACHERS can open the presenter's notes".to_owned()
+        ));
+    }
+
     let mut shutdown = signals::install_shutdown_handlers();
     let ended_lab = if !common.json && crate::app::is_interactive_terminal() {
         if show_notes_until_quit_or_end(common, lab, &mut shutdown).await? == NotesEnd::UserQuit {

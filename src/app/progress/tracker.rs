@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use replab_model::Shared;
 use replab_model::lessons::script::{Bookmark, Script, Step};
@@ -12,6 +13,8 @@ use super::{
     LatestLesson, can_be_resumed, change_progress, counts_as_completed, key_of, progress_dir_of, record_completion,
     record_latest_lesson,
 };
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How far the lesson on the screen has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +51,8 @@ impl Position {
 #[derive(Debug, Default)]
 pub struct ProgressTracker {
     saved: Position,
-    has_save_failed: bool,
+    /// When the last save failed; None if it succeeded.
+    failed_at: Option<Instant>,
     latest: Option<LatestLesson>,
     /// What the screen tells the learner.
     pub status: SavedProgress,
@@ -66,12 +70,15 @@ impl ProgressTracker {
         let latest = latest_lesson(script, &position, course);
 
         let mut warning = None;
-        if position != self.saved {
+        if position != self.saved || self.failed_at.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL) {
             before_saving();
             self.saved = position;
             let recorded = progress_dir_of(script, course).and_then(|dir| self.save(&dir, script, course));
-            self.has_save_failed = recorded.is_err();
-            warning = warning_of(recorded);
+            let is_known_failure = recorded.is_err() && self.failed_at.is_some();
+            self.failed_at = recorded.is_err().then(Instant::now);
+            if !is_known_failure {
+                warning = warning_of(recorded);
+            }
         }
         if let Some(latest) = latest
             && self.latest.as_ref() != Some(&latest)
@@ -87,7 +94,7 @@ impl ProgressTracker {
     fn status_of(&self, script: &Script, course: &Course) -> SavedProgress {
         let has_tick_to_earn = course.lesson_of(&script.name).is_some();
         match &self.saved {
-            _ if self.has_save_failed => SavedProgress::Failed,
+            _ if self.failed_at.is_some() => SavedProgress::Failed,
             Position::End if has_tick_to_earn && !script.skipped_texts.is_empty() => SavedProgress::Incomplete,
             Position::End => SavedProgress::NothingToReport,
             Position::Unfinished(bookmark) if bookmark.has_work() => {

@@ -14,6 +14,11 @@ pub fn login() -> Option<&'static str> {
     LOGIN.as_deref().filter(|login| !login.is_empty())
 }
 
+/// Whether replab is running in a seat that isn't a teacher's. assets/hosting/seat/start.sh sets the variable.
+pub fn belongs_to_student() -> bool {
+    login().is_some() && std::env::var_os("SEAT_IS_TEACHER").is_none()
+}
+
 /// Identifies an answer by its texts, because a student's copy has other step numbers, and a drill shuffles its choices.
 pub(super) fn hash_answer(question: &QuizQuestion, choice: usize) -> u64 {
     let choice = question.choices.get(choice).map_or("", String::as_str);

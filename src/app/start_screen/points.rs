@@ -23,16 +23,16 @@ pub(super) fn add_points(
     let mut max_total = 0;
     for ((entry, lesson), scenario) in entries.iter_mut().zip(&course.lessons).zip(scenarios) {
         let max_points = LearnerReport::from_script(&scenario.script, Stamp(0)).max_points;
-        let points = own.get(&lesson.name);
+        let score = own.get(&lesson.name);
         if course.is_assigned(lesson) {
-            total += points.map_or(0, |points| points.on_time);
+            total += score.map_or(0, |score| score.points_on_time);
             max_total += max_points;
         }
 
-        let Some(points) = points else { continue };
-        entry.points = Some((points.on_time, max_points));
-        if points.all > points.on_time {
-            let late = count_with_noun((points.all - points.on_time).into(), "point");
+        let Some(score) = score else { continue };
+        entry.points = Some((score.points_on_time, max_points));
+        if score.points > score.points_on_time {
+            let late = count_with_noun((score.points - score.points_on_time).into(), "point");
             entry.summary += &format!(" You earned {late} after the due date.");
         }
     }

@@ -25,22 +25,40 @@ pub fn render_gradebook(grades: &Grades, now: jiff::Timestamp) -> String {
     for student in &grades.students {
         let login = quoted_without_formulas(student.platform_name.as_ref().unwrap_or(&student.name));
         let points = columns().map(|lessons| gradebook_cell(student, lessons, now));
-        text += &format!("{login},,{login},,{}\r\n", joined(points, ","));
+        let id = canvas_id(grades, student).unwrap_or_default();
+        text += &format!("{login},{id},{login},,{}\r\n", joined(points, ","));
     }
     text
 }
 
-/// Empty if the student hasn't begun and still has time, because a 0 would be posted as a grade.
-fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Timestamp) -> String {
-    let due = lessons[0].due.as_ref().and_then(|due| due.parse().ok());
-    let scores: Vec<_> = lessons
+/// Canvas trusts this column more than the name, so an ID that several rows share is left out.
+fn canvas_id<'a>(grades: &Grades, student: &'a Student) -> Option<&'a str> {
+    let rows = grades
+        .students
         .iter()
-        .filter_map(|lesson| student.score_in(&lesson.lesson))
-        .collect();
-    if scores.is_empty() && due > Some(now) {
+        .filter(|other| other.platform_id == student.platform_id);
+    if student.has_canvas_id && rows.count() == 1 {
+        student.platform_id.as_deref()
+    } else {
+        None
+    }
+}
+
+/// Empty if the student hasn't begun a course's part and still has time, because a 0 would be posted as a grade.
+fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Timestamp) -> String {
+    let has_time = lessons[0].part.is_some() && student.due_date(lessons[0]).is_none_or(|due| due > now);
+    let has_begun = student.hand_ins.iter().any(|hand_in| {
+        let is_in_part = lessons
+            .iter()
+            .any(|lesson| hand_in.lesson.as_ref() == Some(&lesson.lesson));
+        is_in_part && hand_in.part.work_began.is_some()
+    });
+    if has_time && !has_begun {
         return String::new();
     }
-    scores.iter().map(|score| score.points_on_time).sum::<u32>().to_string()
+
+    let scores = lessons.iter().filter_map(|lesson| student.score_in(&lesson.lesson));
+    scores.map(|score| score.points_on_time).sum::<u32>().to_string()
 }
 
 /// One row for each student, as RFC 4180 has it. Excel needs the byte order mark to read UTF-8, and would take "2/3"
@@ -88,7 +106,7 @@ fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
                 "no"
             };
             [
-                learner.points.to_string(),
+                score.map_or(0, |score| score.points).to_string(),
                 learner.hints.to_string(),
                 learner.count_tasks_solved_by(Solver::Lab).to_string(),
                 finished.to_owned(),

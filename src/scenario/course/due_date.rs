@@ -3,11 +3,18 @@
 use std::fmt;
 use std::str::FromStr;
 
+use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
-use jiff::tz::TimeZone;
+use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, Zoned};
 
 const EXAMPLES: &str = "\"2027-01-15 18:00 Europe/Berlin\" or \"2027-01-15 18:00+01:00\"";
+
+/// A day such as 01/02/2027 is left out, because it means different things in different countries.
+const DAY_FORMATS: [&str; 7] = [
+    "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y",
+];
+const TIME_FORMATS: [&str; 5] = ["%H:%M", "%H:%M:%S%.f", "%I:%M%p", "%I:%M:%S%p", "%I%p"];
 
 /// A moment, and the time zone in which it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,25 +36,125 @@ impl FromStr for DueDate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || format!("a due date needs a valid day, a time and a time zone, like {EXAMPLES}");
-        let text = text.trim().replace(" +", "+").replace(" -", "-");
-        let (moment, zone_name) = match text.rsplit_once(' ') {
-            Some((moment, name)) if name.starts_with(char::is_alphabetic) => (moment.trim_end(), Some(name)),
-            _ => (text.as_str(), None),
-        };
+        let parsed = split_moment_and_zone(text).and_then(|(local, zone)| {
+            // When the clocks change, students get the benefit of the doubt.
+            zone.to_ambiguous_zoned(local)
+                .later()
+                .map_err(|_| "the year is out of range".to_owned())
+        });
+        parsed
+            .map(Self)
+            .map_err(|why| format!("{why}; write a due date like {EXAMPLES}"))
+    }
+}
 
-        let pieces = Pieces::parse(moment).map_err(|_| invalid())?;
-        let local = pieces.date().to_datetime(pieces.time().ok_or_else(invalid)?);
-        let zone = match (pieces.to_numeric_offset(), zone_name) {
-            (Some(offset), None) => TimeZone::fixed(offset),
-            // An abbreviation such as EST would ignore daylight saving time.
-            (None, Some(name)) if name.contains('/') || name == "UTC" => TimeZone::get(name)
-                .map_err(|_| format!("this machine doesn't know the time zone `{name:.40}`; write {EXAMPLES}"))?,
-            _ => return Err(invalid()),
-        };
+fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {
+    let text = text.trim().replace(" +", "+").replace(" -", "-");
+    if let Ok(pieces) = Pieces::parse(&text)
+        && let Some(time) = pieces.time()
+        && let Some(offset) = pieces.to_numeric_offset()
+    {
+        return Ok((pieces.date().to_datetime(time), fixed_zone(offset)?));
+    }
 
-        // When the clocks change, students get the benefit of the doubt.
-        zone.to_ambiguous_zoned(local).later().map(Self).map_err(|_| invalid())
+    let (start, last_word) = text.rsplit_once(' ').unwrap_or(("", &text));
+    let is_half_of_day = ["am", "pm"].contains(
+        &last_word
+            .split(['+', '-'])
+            .next()
+            .unwrap_or_default()
+            .to_lowercase()
+            .as_str(),
+    );
+    let zone = if last_word.starts_with(char::is_alphabetic) && !is_half_of_day {
+        last_word
+    } else {
+        last_word.find(['+', '-']).map_or("", |sign| &last_word[sign..])
+    };
+    let zone = if start.is_empty() { "" } else { zone };
+
+    let moment = text[..text.len() - zone.len()].trim_end();
+    Ok((parse_moment(moment)?, parse_zone(zone)?))
+}
+
+fn parse_moment(text: &str) -> Result<DateTime, String> {
+    if let Ok(pieces) = Pieces::parse(text)
+        && let Some(time) = pieces.time()
+    {
+        if pieces.offset().is_some() {
+            return Err("it has both an offset and a time zone".to_owned());
+        }
+        return Ok(pieces.date().to_datetime(time));
+    }
+
+    let words: Vec<&str> = text
+        .split([' ', ','])
+        .filter(|word| !["", "at"].contains(word))
+        .collect();
+    // A day has one word or three.
+    let split_after = |count| {
+        let (day, time) = words.split_at_checked(count)?;
+        Some((parse_day(&day.join(" "))?, time.concat()))
+    };
+    let Some((day, time)) = split_after(1).or_else(|| split_after(3)) else {
+        return Err(format!("the day in `{text:.40}` is invalid or ambiguous"));
+    };
+
+    if time.is_empty() {
+        return Err("the time of day is missing".to_owned());
+    }
+    if time == "24:00"
+        && let Ok(next_day) = day.tomorrow()
+    {
+        return Ok(next_day.into());
+    }
+    match TIME_FORMATS
+        .iter()
+        .find_map(|format| Time::strptime(format, &time).ok())
+    {
+        Some(time) => Ok(day.to_datetime(time)),
+        None => Err(format!("`{time:.40}` is not a time of day")),
+    }
+}
+
+fn parse_day(text: &str) -> Option<Date> {
+    let mut days = DAY_FORMATS
+        .iter()
+        .filter_map(|format| Date::strptime(format, text).ok());
+    days.find(|day| day.year() >= 1000)
+}
+
+fn parse_zone(text: &str) -> Result<TimeZone, String> {
+    if text.is_empty() {
+        return Err("the time zone is missing".to_owned());
+    }
+    if text.contains('/') || text.eq_ignore_ascii_case("UTC") {
+        return TimeZone::get(text).map_err(|_| format!("this machine doesn't know the time zone `{text:.40}`"));
+    }
+
+    // An abbreviation such as EST would ignore daylight saving time.
+    let name = text.to_uppercase();
+    let offset = parse_offset(name.trim_start_matches("UTC").trim_start_matches("GMT"));
+    fixed_zone(offset.ok_or_else(|| format!("the time zone `{text:.40}` must be a region with a city, or an offset"))?)
+}
+
+/// Reads "+1", "-05" or "+05:30".
+fn parse_offset(text: &str) -> Option<Offset> {
+    let digits = text.strip_prefix(['+', '-'])?;
+    let time = ["%H", "%H:%M", "%H%M"]
+        .iter()
+        .find_map(|format| Time::strptime(format, digits).ok())?;
+    let offset = Offset::try_from(time.duration_since(Time::midnight())).ok()?;
+    Some(if text.starts_with('-') { -offset } else { offset })
+}
+
+fn fixed_zone(offset: Offset) -> Result<TimeZone, String> {
+    if (Offset::constant(-12)..=Offset::constant(14)).contains(&offset) {
+        Ok(TimeZone::fixed(offset))
+    } else {
+        Err(format!(
+            "no time zone has the offset {offset}, and a range of times can't be a due date"
+        ))
     }
 }
 
@@ -62,6 +169,14 @@ mod tests {
             " 2027-01-15 12:00 -05:00",
             "2027-01-15T17:00:00Z",
             "2027-01-15 17:00 UTC",
+            "2027-01-15T17:00 utc",
+            "2027-01-15 9:00 -08:00",
+            "2027-01-15 24:00 UTC+7",
+            "2027-01-15 18:00 UTC+01:00",
+            "2027-1-15 12:00 PM -05:00",
+            "15.01.2027, 22:30 GMT+5:30",
+            "January 15, 2027 at 5pm UTC",
+            "15 Jan 2027 17:00 UTC",
         ] {
             let due: DueDate = text.parse().unwrap();
             assert_eq!(due.timestamp().to_string(), "2027-01-15T17:00:00Z", "{text}");
@@ -69,21 +184,25 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_guessed() {
-        for text in [
-            "",
-            "Friday",
-            "2027-07-15 18:00 EST",
-            "2027-01-15",
-            "2027-01-15 UTC",
-            "2027-01-15 18:00",
-            "2027-01-15 06:00 PM",
-            "2027-02-30 18:00 UTC",
-            "01/02/2027 18:00 UTC",
-            "2027-01-15 18:00 Europe/Berln",
-            "2027-01-15 18:00+01:00 UTC",
+    fn nothing_is_guessed_and_the_error_names_the_wrong_part() {
+        for (text, part) in [
+            ("", "the day"),
+            ("Friday", "the day"),
+            ("2027-02-30 18:00 UTC", "the day"),
+            ("01/02/2027 18:00 UTC", "the day"),
+            ("01/02/27 18:00 UTC", "the day"),
+            ("2027-01-15", "time of day"),
+            ("2027-01-15 UTC", "time of day"),
+            ("2027-01-15 25:00 UTC", "25:00"),
+            ("2027-01-15 18:00", "time zone"),
+            ("2027-01-15 06:00 PM", "time zone"),
+            ("2027-07-15 18:00 EST", "EST"),
+            ("2027-01-15 18:00 Europe/Berln", "Berln"),
+            ("2027-01-15 18:00+01:00 UTC", "offset"),
+            ("2027-01-15 14:00-16:00", "-16"),
         ] {
-            assert!(text.parse::<DueDate>().is_err(), "{text}");
+            let why = text.parse::<DueDate>().unwrap_err();
+            assert!(why.contains(part), "{text}: {why}");
         }
     }
 }

@@ -83,6 +83,10 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         lecture,
         stages,
         extends_built_in,
+        attempt: file
+            .text("attempt")
+            .and_then(|word| reader.parse(word))
+            .map(|(rule, _)| rule),
     }
 }
 
@@ -153,7 +157,7 @@ fn number_after_built_in(reader: &mut FileReader<'_>, file: &TomlTable<'_>, less
     }
 }
 
-fn read_due_date(reader: &mut FileReader<'_>, part: &TomlTable<'_>) -> Option<DueDate> {
+pub(super) fn read_due_date(reader: &mut FileReader<'_>, part: &TomlTable<'_>) -> Option<DueDate> {
     let written = match part.value("due")?.as_datetime() {
         Some(unquoted) => SpannedText {
             text: unquoted.to_string(),

@@ -66,12 +66,18 @@ impl Notes {
     pub fn for_running_lesson(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
         let at = script.current_index();
-        let note = |step: usize| script.steps.get(step).and_then(|s| s.note.clone());
+        let note = |step: usize| {
+            if is_homework(script) {
+                None
+            } else {
+                script.steps.get(step)?.note.clone()
+            }
+        };
 
         // Nothing comes after a step that has stopped the lesson.
         let mut next = None;
         let mut next_note = None;
-        if script.fatal_step_index().is_none() {
+        if script.fatal_step_index().is_none() && !is_homework(script) {
             next = describe_step(script, at + 1);
             next_note = (at + 1..script.steps.len()).find_map(|i| Some((script.page_number_of_step(i), note(i)?)));
         }
@@ -134,10 +140,17 @@ impl Notes {
     }
 }
 
+/// The notes of such a lesson show no more than its screen does, because the student can open them.
+fn is_homework(script: &Script) -> bool {
+    script.is_student_copy || script.hand_in.is_some()
+}
+
 /// A step in a line, with a question's answer: only the presenter reads it.
 fn describe_step(script: &Script, step_index: usize) -> Option<String> {
     let step = script.steps.get(step_index)?;
     let text = match &step.kind {
+        StepKind::Goal { .. } => "the task's goal".to_owned(),
+        _ if is_homework(script) => step.kind_name().to_owned(),
         StepKind::Ask(question) => {
             format!(
                 "ask {} (answer {}: {})",

@@ -240,8 +240,17 @@ impl StatusMessage {
     }
 }
 
-/// The answer to the last key; else the journal's last entry, where the journal can't fit it.
+/// The warning about an unsaved hand-in; else the answer to the last key; else the journal's
+/// last entry, where the journal can't fit it.
 fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMessage> {
+    if let Some(why) = &view.hand_in_error {
+        return Some(StatusMessage {
+            text: format!("✖ Your hand-in isn't saved: {why}. Keep the lab open while replab retries."),
+            style: view.theme.bad,
+            must_be_whole: true,
+        });
+    }
+
     if let Some(toast) = &view.toast {
         let text = format!("{} {}", tone_glyph(toast.tone), toast.text)
             .trim_start()

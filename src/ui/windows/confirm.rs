@@ -25,7 +25,8 @@ const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. They \
     will connect to each other directly. On exit, replab prints how to reach and remove them.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task won't \
-    earn any points, even in a later attempt.";
+    earn any points in this attempt.";
+const UNSAVED_HAND_IN: &str = "Your hand-in isn't saved yet, so quitting now may lose your latest work.";
 
 /// The positions of the answers to a yes-or-no question.
 const YES: usize = 0;
@@ -162,6 +163,14 @@ impl Window for ConfirmWindow {
             && let Some(saved) = view.saved_progress.describe(script)
         {
             text = format!("{saved} {text}");
+        }
+        if self.question == Confirmation::Quit && view.hand_in_error.is_some() {
+            text = format!("{UNSAVED_HAND_IN} {text}");
+        }
+        if matches!(self.question, Confirmation::GiveUp | Confirmation::Resume(_))
+            && let Some(rule) = &view.attempt_rule
+        {
+            text = format!("{text} {rule}");
         }
         let foot = if self.handles_esc() {
             "↑↓ select   Enter confirms"

@@ -32,7 +32,10 @@ step = [
 "#;
 
 const EXPECTED_GRADEBOOK: &str = "Student,ID,SIS Login ID,Section,\"Week 1\"\r\n\
-    \"0042\",,\"0042\",,0\r\n\"ada\",,\"ada\",,7\r\n\"ben\",,\"ben\",,1\r\n\"cleo\",,\"cleo\",,6\r\n";
+    \"0042\",,\"0042\",,0\r\n\"ada\",,\"ada\",,7\r\n\"ben\",,\"ben\",,1\r\n\"cleo\",,\"cleo\",,0\r\n\
+    \"o'neil+db@uni.example\",,\"o'neil+db@uni.example\",,6\r\n";
+
+const LATECOMER: &str = "o'neil+db@uni.example";
 
 struct Term {
     class: Class,
@@ -42,7 +45,7 @@ struct Term {
 impl Term {
     fn set_due_date(&self, due: &str) {
         let course = format!(
-            "title = 'Databases II'\nextends_built_in = true\n\
+            "title = 'Databases II'\nattempt = 'first-answer'\nextends_built_in = true\n\
              [[part]]\ntitle = 'Week 1'\nlessons = ['homework.toml']\ndue = '{due}'\n\
              [[part]]\ntitle = 'Practice'\nlessons = ['quiz.toml', '73']\nseed = 4\n"
         );
@@ -145,18 +148,26 @@ fn a_term_ends_with_the_expected_grades() {
             .contains("line 7")
     );
 
-    // Cleo joins late, while Ada is working.
+    // Two students join late, while Ada is working. The second export has neither Dan nor the teacher.
     let ada = term.log_in("ada");
     ada.until_text("due Fri 3 Jul 2099, 18:00 CEST");
     answer_first_question(&ada, "2");
     term.enrol("docker compose run --rm enrol cleo");
-    wait_until("the hub knows Cleo", || {
-        term.class.file("hand-ins/cleo.replab-seat").exists()
+    let export = format!("First name,Username,Role\nAda,ada,Student\nSandi,{LATECOMER},Student\nBen,ben,Student\n");
+    fs::write(term.class.file("export.csv"), export).unwrap();
+    term.enrol("docker compose run --rm enrol --from export.csv");
+    wait_until("the hub knows the new students", || {
+        term.class.file(&format!("hand-ins/{LATECOMER}.replab-seat")).exists()
     });
     solve_task(&ada);
 
-    // Ada's seat crashes.
+    // Ada's seat crashes, and the teacher corrects the lesson's title, a chapter and a text.
     docker(&["kill", &term.class.seat("ada")]);
+    let corrected = HOMEWORK
+        .replace("Stopping a", "Stopping the")
+        .replace("Three", "Third")
+        .replace("mistakes.", "mistakes, too.");
+    fs::write(term.class.file("course/homework.toml"), corrected).unwrap();
     ada.reconnect();
     until_total(&ada, "3 of 7");
     resume(&ada, "76");
@@ -164,12 +175,6 @@ fn a_term_ends_with_the_expected_grades() {
     open_lesson(&ada, "77");
     finish_quiz(&ada, "2");
     drop(ada);
-
-    let cleo = term.log_in("cleo");
-    answer_first_question(&cleo, "1");
-    solve_task(&cleo);
-    finish_with_total(&cleo, "6 of 7");
-    drop(cleo);
 
     // The hub is restarted during Ben's lesson, and he comes back after the deadline.
     let ben = term.log_in("ben");
@@ -189,12 +194,28 @@ fn a_term_ends_with_the_expected_grades() {
     ben.keys("76");
     ben.until_text("You earned 6 points");
     ben.browser().screenshot("term-start");
+    work_with_an_extension(&term);
     term.assert_grades();
     ben.open(&format!("file://{}", term.class.file("grades/grades.html").display()));
     ben.browser().screenshot("term-grades");
     drop(ben);
 
     restore_without_owners(&term);
+}
+
+/// The student's own screen only knows the general due date. Their second answer doesn't count, and they get no notes.
+fn work_with_an_extension(term: &Term) {
+    let extension =
+        format!("[[extension]]\nstudent = \"{LATECOMER}\"\npart = 'Week 1'\ndue = '2099-07-03 9:00 PM US/Eastern'");
+    fs::write(term.class.file("teacher/extensions.toml"), extension).unwrap();
+
+    let tab = term.log_in(LATECOMER);
+    answer_first_question(&tab, "1");
+    solve_task(&tab);
+    finish_with_total(&tab, "0 of 7");
+    answer_first_question(&tab, "2");
+    tab.open(&format!("{}/hub/user-redirect/?arg=notes", term.class.url()));
+    tab.until_text(phrases::HINT_OFFER);
 }
 
 fn restore_without_owners(term: &Term) {

@@ -57,7 +57,7 @@ fn a_replaced_question_gets_no_earlier_result() {
 }
 
 #[test]
-fn a_bookmark_fits_only_its_student_and_lesson() {
+fn a_bookmark_fits_only_its_student() {
     let played_by = |hand_in: Option<(&str, &str)>| {
         let mut script = Lab::live(QUESTION, true).script().clone();
         script.hand_in = hand_in.map(|(name, fingerprint)| HandIn {
@@ -70,7 +70,7 @@ fn a_bookmark_fits_only_its_student_and_lesson() {
     let others = [Some(("Ada", "1")), Some(("Ben", "1")), Some(("Ada", "2")), None];
     assert_eq!(
         others.map(|other| bookmark.fits(&played_by(other))),
-        [true, false, false, false]
+        [true, false, true, false]
     );
 }
 
@@ -104,18 +104,6 @@ fn chapters_may_share_a_name() {
         assert_eq!(lab.script().step_of_bookmark(&lab.script().bookmark("first")), at);
         lab.key(Playback::Next);
     }
-}
-
-#[test]
-fn an_answer_survives_a_new_text_before_its_question() {
-    let mut earlier = Lab::live(QUESTION, true);
-    earlier.key(Playback::Next);
-    earlier.key(Playback::Answer(RIGHT));
-
-    let mut lab = Lab::live(&format!("[[step]]\nsay = 'New'\n{QUESTION}"), true);
-    let bookmark = earlier.script().bookmark("first").adapted_to(lab.script());
-    lab.msg(Msg::Resume(Box::new(bookmark)));
-    assert_eq!(points_and_hints(&lab), (1, 0));
 }
 
 /// Bookmarks name their chapters.

@@ -239,3 +239,17 @@ fn quitting_mentions_the_place_only_if_it_is_saved() {
         assert_eq!(drawn.contains("Your place is saved"), is_place_saved, "{drawn}");
     }
 }
+
+#[test]
+fn the_warning_about_an_unsaved_hand_in_outlasts_other_messages() {
+    let lab = models::lesson_over();
+    let mut view = View {
+        hand_in_error: Some("ENOSPC".to_owned()),
+        next_lesson: NextLesson::Named("02".to_owned()),
+        ..view()
+    };
+    for key in [Key::Char('N'), Key::Down, Key::Char('q')] {
+        assert_eq!(press(&mut view, &lab, key), []);
+        assert!(picture(&lab, &view, SMALL).contains("ENOSPC"), "{key}");
+    }
+}

@@ -238,3 +238,87 @@ fn a_course_that_extends_the_built_in_one_keeps_its_numbers_and_ticks() {
         );
     }
 }
+
+#[test]
+fn the_option_wins_over_the_courses_rule_and_that_over_the_default() {
+    let desk = desk_with_course(&[("1", played("Ada", 1, 1))]);
+    let path = desk.path().join("course.toml");
+    let course = fs::read_to_string(&path).unwrap();
+    for (head, options, expected) in [
+        ("", "", "last"),
+        ("", " --default-attempt highest", "highest"),
+        ("attempt = 'first'", " --default-attempt highest", "first"),
+        ("attempt = 'first'", " --attempt last", "last"),
+    ] {
+        fs::write(&path, format!("{head}\n{course}")).unwrap();
+        assert_eq!(desk.grades(&format!("{COURSE}{options}"))["attempt"], expected);
+    }
+}
+
+#[test]
+fn a_mistyped_extension_is_reported() {
+    let desk = desk_with_course(&[("ada.replab-seat/1", played("ben", 11, 1))]);
+    for (student, part, code, is_reported) in [
+        ("Ada", "Week 1", 0, false),
+        ("ben", "Week 1", 0, true),
+        ("ada", "Week 2", 3, true),
+    ] {
+        let file = format!("[[extension]]\nstudent = '{student}'\npart = '{part}'\ndue = 2026-02-01T00:00:00Z");
+        fs::write(desk.path().join("later.toml"), file).unwrap();
+        let output = desk.run("grade in --course . --extensions later.toml");
+        assert_eq!(
+            (output.status.code(), !output.stderr.is_empty()),
+            (Some(code), is_reported),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+fn the_gradebook_has_canvas_ids_and_no_zero_without_a_due_date() {
+    let desk = Desk::new(&[
+        ("ada_4711_98765_hw.replab", played("Ada", 1, 1)),
+        (
+            "Ben_12_assignsubmission_file/hw",
+            hand_in("Ben", 2, &Lab::of_file(LESSON, true)),
+        ),
+        ("cleo_1_2026_hw.replab", hand_in("Cleo", 3, &answered(0))),
+    ]);
+    fs::write(
+        desk.path().join("course.toml"),
+        "title = 'C'\npart = [{ title = 'P', lessons = 'hw.toml' }]",
+    )
+    .unwrap();
+    for (options, unstarted) in [(COURSE, ""), (HW, "0")] {
+        desk.grades(&format!("{options} --gradebook book.csv"));
+        let book = fs::read_to_string(desk.path().join("book.csv"))
+            .unwrap()
+            .replace('"', "");
+        let rows: Vec<&str> = book.lines().skip(1).collect();
+        assert_eq!(
+            rows,
+            ["ada,4711,ada,,5", &format!("Ben,,Ben,,{unstarted}"), "cleo,,cleo,,0"]
+        );
+    }
+}
+
+#[test]
+fn the_notes_keep_a_copys_answers_from_its_student() {
+    for (text, has_answer) in [(LESSON.to_owned(), true), (copy_of(LESSON).text, false)] {
+        let lab = Lab::of_file(&text, true);
+        let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
+        assert_eq!(notes.current_step.contains("that"), has_answer);
+        assert_eq!(notes.next.is_some(), has_answer);
+    }
+
+    let mut in_seat = Command::new(env!("CARGO_BIN_EXE_replab"));
+    let output = in_seat
+        .args(["notes", "--lab", "none"])
+        .env("REPLAB_SEAT", "ada")
+        .output()
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("TEACHERS"),
+        "{output:?}"
+    );
+}

@@ -123,7 +123,7 @@ impl Lessons {
             .enumerate()
             .filter(|(index, lesson)| !self.replaced_by.contains_key(index) || lesson.matches_exactly(played))
             .map(|(_, lesson)| lesson);
-        let given = TeacherLesson::find(candidates, played);
+        let given = TeacherLesson::find(candidates.clone(), played);
         if given.is_some_and(|lesson| !lesson.is_built_in()) {
             return given;
         }
@@ -132,7 +132,9 @@ impl Lessons {
             .built_in
             .iter()
             .filter(|edition| edition.text.contains(&played.script.title));
-        TeacherLesson::find(editions.filter_map(BuiltIn::lesson), played).or(given)
+        TeacherLesson::find(editions.filter_map(BuiltIn::lesson), played)
+            .or(given)
+            .or_else(|| TeacherLesson::find_retitled(candidates, played))
     }
 
     /// Whether the teacher has named lessons, but not this one.

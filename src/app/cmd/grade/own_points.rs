@@ -6,33 +6,26 @@ use std::fs;
 use std::path::Path;
 
 use color_eyre::eyre::Result;
+use replab_homework::{AttemptPart, Score, score};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::Scenario;
-use replab_scenario::course::Course;
+use replab_scenario::course::{Course, DueDate};
 use serde::{Deserialize, Serialize};
 
 use super::files::find_files;
 use super::grade_file_catching_panics;
 use super::lessons::Lessons;
+use crate::app::cmd::homework::attempt_rule;
 use crate::app::paths;
 use crate::app::share::seat;
 
 const CACHE_FILE: &str = "points.json";
 
-/// The best result in a lesson.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct OwnPoints {
-    /// Earned by the due date.
-    pub on_time: u32,
-    /// Including later work.
-    pub all: u32,
-}
-
 #[derive(Serialize, Deserialize)]
 struct CachedResult {
     student: String,
     lesson: String,
-    points: OwnPoints,
+    part: AttemptPart,
 }
 
 /// By a hash of the course and of the file's name, size and time. None for a file that has no grade.
@@ -44,7 +37,7 @@ pub fn own_points(
     student: &str,
     course: &Course,
     scenarios: &[Scenario],
-) -> Result<BTreeMap<String, OwnPoints>> {
+) -> Result<BTreeMap<String, Score>> {
     let cache_path = paths::xdg_base_dirs()?.cache.join(CACHE_FILE);
     let mut cached: Cache = serde_json::from_slice(&fs::read(&cache_path).unwrap_or_default()).unwrap_or_default();
     let course_hash = fnv(FNV_BASIS, format!("{:?} {scenarios:?}", course.lessons).as_bytes());
@@ -68,10 +61,7 @@ pub fn own_points(
                 .and_then(|(graded, lesson)| {
                     Some(CachedResult {
                         lesson: lesson?.name.clone(),
-                        points: OwnPoints {
-                            on_time: graded.result.points_on_time,
-                            all: graded.result.points(),
-                        },
+                        part: graded.result.part,
                         student: graded.student,
                     })
                 });
@@ -82,13 +72,19 @@ pub fn own_points(
         }
     }
 
-    let mut best: BTreeMap<String, OwnPoints> = BTreeMap::new();
     // A seat has a folder of its own, but other students may share one.
     let is_own = |result: &CachedResult| seat::login().is_some() || result.student == student;
-    for result in results.into_values().flatten().filter(is_own) {
-        let points = best.entry(result.lesson).or_default();
-        points.on_time = points.on_time.max(result.points.on_time);
-        points.all = points.all.max(result.points.all);
+    let mut own: Vec<CachedResult> = results.into_values().flatten().filter(is_own).collect();
+    own.sort_by_key(|result| result.part.started);
+
+    let mut scores = BTreeMap::new();
+    for lesson in &course.lessons {
+        let results = own.iter().filter(|result| result.lesson == lesson.name);
+        let parts: Vec<&AttemptPart> = results.map(|result| &result.part).collect();
+        if !parts.is_empty() {
+            let due = lesson.due.as_ref().map(DueDate::timestamp);
+            scores.insert(lesson.name.clone(), score(&parts, due, attempt_rule(course)));
+        }
     }
-    Ok(best)
+    Ok(scores)
 }

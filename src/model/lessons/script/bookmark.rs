@@ -19,6 +19,8 @@ pub struct Bookmark {
     /// None in self-study.
     pub hand_in: Option<HandIn>,
     pub results: Vec<SavedResult>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_worked_on_task: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,26 +35,12 @@ pub struct SavedResult {
 impl Bookmark {
     /// Whether resuming would differ from starting again.
     pub fn has_work(&self) -> bool {
-        let is_work = |saved: &SavedResult| saved.record.has_outcome() || saved.record.hints > 0;
-        self.chapter.is_some() || self.results.iter().any(is_work)
+        self.chapter.is_some() || self.has_worked_on_task || self.results.iter().any(|saved| saved.record.has_work())
     }
 
-    /// A hand-in resumes only the same student's work on the unchanged lesson, and a drill only the same fault.
+    /// A hand-in resumes only the same student's work, and a drill only the same fault.
     pub fn fits(&self, script: &Script) -> bool {
-        self.hand_in == script.hand_in && self.seed == script.drill.as_ref().map(|drill| drill.seed)
-    }
-
-    /// Moves each result to the step that has its name today, because texts may have been added to the lesson.
-    #[must_use]
-    pub fn adapted_to(mut self, script: &Script) -> Self {
-        for saved in &mut self.results {
-            let has_name = |at: &usize| script.steps[*at].name == saved.name;
-            let candidates: Vec<usize> = (0..script.steps.len()).filter(has_name).collect();
-            if let [only] = candidates[..] {
-                saved.step = only;
-            }
-        }
-        self
+        self.student() == script.student() && self.seed == script.drill.as_ref().map(|drill| drill.seed)
     }
 
     pub fn student(&self) -> Option<&str> {
@@ -61,6 +49,11 @@ impl Bookmark {
 }
 
 impl Script {
+    /// Whose homework this is; None in self-study.
+    pub fn student(&self) -> Option<&str> {
+        self.hand_in.as_ref().map(|hand_in| hand_in.name.as_str())
+    }
+
     /// The learner's position and results. `lab` is the ID of the running lab.
     pub fn bookmark(&self, lab: &str) -> Bookmark {
         let save = |(at, record): (&usize, &StepRecord)| {
@@ -79,6 +72,7 @@ impl Script {
             seed: self.drill.as_ref().map(|drill| drill.seed),
             hand_in: self.hand_in.clone(),
             results: self.learner.steps.iter().filter_map(save).collect(),
+            has_worked_on_task: self.learner.has_worked_on_task,
         }
     }
 
@@ -95,6 +89,7 @@ impl Script {
     /// Takes over the results of an earlier lab.
     pub(crate) fn restore_results(&mut self, bookmark: &Bookmark) {
         self.learner.first_lab = Some(bookmark.first_lab.clone());
+        self.learner.has_worked_on_task |= bookmark.has_worked_on_task;
         for saved in &bookmark.results {
             let is_same_step = self.steps.get(saved.step).is_some_and(|step| step.name == saved.name);
             if !is_same_step {

@@ -57,6 +57,10 @@ pub struct StepRecord {
 }
 
 impl StepRecord {
+    pub(super) fn has_work(&self) -> bool {
+        self.has_outcome() || self.hints > 0
+    }
+
     /// Whether its points are decided.
     pub fn has_outcome(&self) -> bool {
         self.outcome() != Self::default()
@@ -100,6 +104,9 @@ pub struct LearnerRecord {
     /// Whether the learner got to the last text, with nothing left to do but to close it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_reached_last_text: bool,
+    /// Whether the learner has given a command during a task, or had a shell then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_worked_on_task: bool,
     pub commands: Vec<LearnerCommand>,
     /// How many more commands there were.
     pub commands_omitted: usize,
@@ -108,6 +115,11 @@ pub struct LearnerRecord {
 }
 
 impl LearnerRecord {
+    /// Whether the learner has done more than read, so that this counts as an attempt at the lesson.
+    pub fn has_work(&self) -> bool {
+        self.has_worked_on_task || self.steps.values().any(StepRecord::has_work)
+    }
+
     /// The record of a step, with the time of an attempt that is still in progress.
     pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
         let record = self.steps.get(&step).copied().unwrap_or_default();
@@ -201,6 +213,7 @@ impl Script {
 
         let is_learners_attempt = self.jump.is_none() && !self.showing_solution;
         let is_open = is_learners_attempt && (self.is_awaiting_answer() || self.has_open_task());
+        self.learner.has_worked_on_task |= is_open && self.has_open_task() && self.learner.shells > 0;
         let open = is_open.then_some(self.at);
         if open != self.learner.attempt.map(|(step, _)| step) {
             if let Some((step, since)) = self.learner.attempt {
@@ -235,6 +248,7 @@ impl Script {
             return;
         }
 
+        self.learner.has_worked_on_task |= self.has_open_task();
         if self.learner.commands.len() == COMMANDS_MAX {
             self.learner.commands_omitted += 1;
             return;

@@ -1,0 +1,78 @@
+//! Enters a student's score in their hand-ins: which of them count, and what the teacher should know about them.
+
+use jiff::Timestamp;
+use replab_model::vocabulary::text::joined;
+use replab_scenario::course::AttemptRule;
+
+use crate::{Flag, FlagKind, GradedHandIn, LessonScore, Score, Student, attempts};
+
+/// None if the student has no hand-in for this lesson.
+pub(super) fn score_and_mark(
+    student: &mut Student,
+    lesson: &str,
+    due: Option<Timestamp>,
+    rule: AttemptRule,
+) -> Option<LessonScore> {
+    let mut hand_ins: Vec<&mut GradedHandIn> = student
+        .hand_ins
+        .iter_mut()
+        .filter(|hand_in| hand_in.lesson.as_deref() == Some(lesson))
+        .collect();
+    check_carried_results(&mut hand_ins);
+
+    let parts: Vec<_> = hand_ins.iter().map(|hand_in| &hand_in.part).collect();
+    let score = attempts::score(&parts, due, rule);
+    let last_counting = *score.counting_parts.last()?;
+    if score.attempts.len() > 1 {
+        hand_ins[last_counting].flags.push(several_attempts_flag(&score, rule));
+    }
+    for (index, hand_in) in hand_ins.iter_mut().enumerate() {
+        hand_in.counts = score.counting_parts.contains(&index);
+        hand_in.points_on_time = hand_in.part.points_until(due.unwrap_or(Timestamp::MAX));
+    }
+
+    let mut reports = hand_ins.iter().filter_map(|hand_in| hand_in.learner.as_ref());
+    Some(LessonScore {
+        lesson: lesson.to_owned(),
+        points: score.points,
+        points_on_time: score.points_on_time,
+        points_late: score.points.saturating_sub(score.points_on_time),
+        finished: reports.any(|learner| learner.finished),
+    })
+}
+
+fn several_attempts_flag(score: &Score, rule: AttemptRule) -> Flag {
+    let choice = match score.chosen_attempt {
+        Some(index) => format!("attempt {} counts", index + 1),
+        None => "each first result counts".to_owned(),
+    };
+    let has_better_attempt = score.attempts.iter().any(|points| *points > score.points);
+    Flag {
+        kind: FlagKind::SeveralAttempts,
+        why: format!(
+            "the attempts scored {}; {choice} (--attempt {})",
+            joined(&score.attempts, ", "),
+            rule.word()
+        ),
+        needs_attention: has_better_attempt && score.chosen_attempt.is_some(),
+    }
+}
+
+/// Carried results come from the student's progress file, which is easy to edit, so an earlier hand-in must show them.
+fn check_carried_results(hand_ins: &mut [&mut GradedHandIn]) {
+    for at in 0..hand_ins.len() {
+        let (earlier, rest) = hand_ins.split_at_mut(at);
+        let resumed = &mut *rest[0];
+        if !resumed.part.is_resumed {
+            continue;
+        }
+
+        match earlier.iter_mut().rfind(|other| other.part.confirms(&resumed.part)) {
+            Some(source) => source.excuse_damage(),
+            None => resumed.flags.push(Flag::new(
+                FlagKind::UnconfirmedResults,
+                "it resumes a lesson with results that no earlier hand-in shows: ask for the earlier file",
+            )),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What a changed lesson does to the points and to a saved place.
+
+use replab_homework::SavedAttempt;
+
+use super::*;
+
+#[test]
+fn only_a_change_to_the_work_needs_attention() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    for (from, to, points, needs_attention) in [
+        ("Done", "All done", 5, false),
+        ("Which?", "Which one?", 5, false),
+        ("points = 3", "points = 3\nwithin = '99s'", 5, false),
+        ("answer = 2", "answer = 1", 3, false),
+        ("Which?", "Is a standby a backup?", 5, true),
+        ("points = 3", "points = 3\nhides_journal = true", 5, true),
+        ("= frozen", "= down", 2, true),
+        ("standbys = 1", "standbys = 2", 2, true),
+    ] {
+        fs::write(desk.path().join("hw.toml"), LESSON.replace(from, to)).unwrap();
+        let student = &desk.grades(HW)["students"][0];
+        assert_eq!(student["points"], points, "{to}");
+        assert_eq!(
+            student["hand_ins"][0]["flags"][0]["needs_attention"], needs_attention,
+            "{to}"
+        );
+    }
+}
+
+#[test]
+fn a_corrected_title_is_recognised_but_another_lesson_is_not() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    for (from, to, expected) in [
+        ("Done", "Done!", json!([["A", 5, ["changed_lesson"]]])),
+        ("= frozen", "= down", json!([["A", 0, ["unknown_lesson"]]])),
+    ] {
+        let lesson = LESSON.replace("Homework", "Housework").replace(from, to);
+        fs::write(desk.path().join("hw.toml"), lesson).unwrap();
+        assert_eq!(desk.results(HW), expected);
+    }
+}
+
+#[test]
+fn a_task_that_was_made_easier_is_not_carried_into_the_real_lesson() {
+    let easier = Lab::play_homework(&LESSON.replace("= frozen", "= running"), 1, 0);
+    assert_eq!(easier.learner().points, 5);
+    let saved = SavedAttempt::new(easier.script().bookmark("lab1"), Some(easier.script()));
+
+    let mut lab = Lab::of_file(LESSON, true);
+    lab.msg(Msg::Resume(Box::new(saved.bookmark_for(lab.script()).unwrap())));
+    lab.complete_reset();
+    assert!(lab.script().has_open_task());
+    assert_eq!(lab.learner().points, 2);
+
+    let mut forged = Lab::of_file(LESSON, true);
+    forged.resume_from(&easier, "lab1");
+    let desk = Desk::new(&[("1", hand_in("A", 1, &easier)), ("2", hand_in("A", 2, &forged))]);
+    assert_eq!(desk.results(HW)[0][2], json!(["changed_lesson", "unconfirmed_results"]));
+}
+
+#[test]
+fn a_bookmark_survives_a_new_text_and_a_renamed_chapter() {
+    let earlier = Lab::play_homework(LESSON, 1, 0);
+    let corrected = LESSON
+        .replacen("[[step]]", "[[step]]\nsay = 'New'\n[[step]]", 1)
+        .replace("\"End\"", "\"The end\"");
+    // Earlier releases stored no outline of the lesson.
+    for played in [Some(earlier.script()), None] {
+        let saved = SavedAttempt::new(earlier.script().bookmark("lab1"), played);
+        let mut lab = Lab::of_file(&corrected, true);
+        lab.msg(Msg::Resume(Box::new(saved.bookmark_for(lab.script()).unwrap())));
+        assert_eq!(lab.learner().points, 5);
+        assert_eq!(lab.script().navigation_step_index(), lab.script().steps.len() - 1);
+    }
+}
+
+#[test]
+fn a_copy_that_gives_an_answer_away_needs_attention() {
+    let rehearsal = "[[step]]\nask = 'Which one?'\nchoices = ['this', 'that']\nanswer = 2\nwhy = 'So.'\n[[step]]";
+    let edited = Lab::of_file(&LESSON.replacen("[[step]]", rehearsal, 1), true);
+    let grades = Desk::new(&[("a", hand_in("A", 1, &edited))]).grades(HW);
+    assert_eq!(
+        grades["students"][0]["hand_ins"][0]["flags"][0]["needs_attention"],
+        true
+    );
+}
+
+#[test]
+fn a_removed_chapter_heading_gives_no_task_away() {
+    let mut earlier = Lab::of_file(LESSON, true);
+    earlier.keys(&[Playback::Answer(1), Playback::Next]);
+    let saved = SavedAttempt::new(earlier.script().bookmark("lab1"), Some(earlier.script()));
+    let lab = Lab::of_file(&LESSON.replace("chapter = \"Task\"", ""), true);
+    assert_eq!(
+        lab.script()
+            .step_of_bookmark(&saved.bookmark_for(lab.script()).unwrap()),
+        0
+    );
+}
+
+#[test]
+fn a_replaced_question_can_be_answered_again() {
+    let replaced = LESSON.replace("Which?", "Is a standby a backup?");
+    let desk = Desk::new(&[
+        ("1", played("A", 1, 0)),
+        ("2", hand_in("A", 2, &Lab::play_homework(&replaced, 1, 0))),
+    ]);
+    fs::write(desk.path().join("hw.toml"), replaced).unwrap();
+    assert_eq!(desk.results(&format!("{HW} --attempt first-answer"))[0][1], 5);
+}
