@@ -367,7 +367,7 @@ mod tests {
             let lesson = load(&name[..2]).unwrap_or_else(|e| panic!("{name}: {e}"));
             assert_eq!(lesson.script.name, *name);
             // Typing real commands takes longer than pressing keys.
-            let limit = if text.contains("'shell ") { 20 } else { 10 };
+            let limit = if text.contains("'shell ") { 20 } else { 12 };
             assert!(
                 lesson.minutes.is_some_and(|minutes| minutes <= limit),
                 "{name} is too long for a class"

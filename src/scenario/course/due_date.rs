@@ -11,10 +11,19 @@ use jiff::{Timestamp, Zoned};
 const EXAMPLES: &str = "\"2027-01-15 18:00 Europe/Berlin\" or \"2027-01-15 18:00+01:00\"";
 
 /// A day such as 01/02/2027 is left out, because it means different things in different countries.
-const DAY_FORMATS: [&str; 7] = [
-    "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y",
+const DAY_FORMATS: [&str; 10] = [
+    "%Y-%m-%d",
+    "%Y%m%d",
+    "%Y/%m/%d",
+    "%d.%m.%Y",
+    "%d %b %Y",
+    "%d %B %Y",
+    "%b %d %Y",
+    "%B %d %Y",
+    "%a %d %b %Y",
+    "%A %B %d %Y",
 ];
-const TIME_FORMATS: [&str; 5] = ["%H:%M", "%H:%M:%S%.f", "%I:%M%p", "%I:%M:%S%p", "%I%p"];
+const TIME_FORMATS: [&str; 4] = ["%H:%M", "%I:%M%p", "%I:%M:%S%p", "%I%p"];
 
 /// A moment, and the time zone in which it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,72 +58,59 @@ impl FromStr for DueDate {
 }
 
 fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {
-    let text = text.trim().replace(" +", "+").replace(" -", "-");
-    if let Ok(pieces) = Pieces::parse(&text)
+    let iso = text.trim().replace(" +", "+").replace(" -", "-");
+    if let Ok(pieces) = Pieces::parse(&iso)
         && let Some(time) = pieces.time()
         && let Some(offset) = pieces.to_numeric_offset()
     {
         return Ok((pieces.date().to_datetime(time), fixed_zone(offset)?));
     }
 
-    let (start, last_word) = text.rsplit_once(' ').unwrap_or(("", &text));
-    let is_half_of_day = ["am", "pm"].contains(
-        &last_word
-            .split(['+', '-'])
-            .next()
-            .unwrap_or_default()
-            .to_lowercase()
-            .as_str(),
-    );
-    let zone = if last_word.starts_with(char::is_alphabetic) && !is_half_of_day {
-        last_word
-    } else {
-        last_word.find(['+', '-']).map_or("", |sign| &last_word[sign..])
-    };
-    let zone = if start.is_empty() { "" } else { zone };
+    let words = split_words(text);
+    let (day, rest) = parse_first_words(&words, " ", parse_day)
+        .ok_or_else(|| format!("the day in `{text:.40}` is invalid or ambiguous"))?;
 
-    let moment = text[..text.len() - zone.len()].trim_end();
-    Ok((parse_moment(moment)?, parse_zone(zone)?))
+    let Some((local, zone)) = parse_first_words(rest, "", |time| parse_time_on(day, time)) else {
+        return Err(match rest.first() {
+            Some(word) => format!("`{word:.40}` is not a time of day"),
+            None => "the time of day is missing".to_owned(),
+        });
+    };
+    Ok((local, parse_zone(&zone.join(" "))?))
 }
 
-fn parse_moment(text: &str) -> Result<DateTime, String> {
-    if let Ok(pieces) = Pieces::parse(text)
-        && let Some(time) = pieces.time()
-    {
-        if pieces.offset().is_some() {
-            return Err("it has both an offset and a time zone".to_owned());
+/// Also separates the day, the time and the offset in "2027-01-15T18:00+1".
+fn split_words(text: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for mut word in text.split(|c: char| c.is_whitespace() || ",()".contains(c)) {
+        if let Some((day, time)) = word.split_once(['T', 't'])
+            && parse_day(day).is_some()
+        {
+            words.push(day);
+            word = time;
         }
-        return Ok(pieces.date().to_datetime(time));
+        if let Some(sign) = word.find(['+', '-'])
+            && word[..sign].contains(':')
+        {
+            words.push(&word[..sign]);
+            word = &word[sign..];
+        }
+        words.push(word);
     }
+    words.retain(|word| !["", "at"].contains(word));
+    words
+}
 
-    let words: Vec<&str> = text
-        .split([' ', ','])
-        .filter(|word| !["", "at"].contains(word))
-        .collect();
-    // A day has one word or three.
-    let split_after = |count| {
-        let (day, time) = words.split_at_checked(count)?;
-        Some((parse_day(&day.join(" "))?, time.concat()))
-    };
-    let Some((day, time)) = split_after(1).or_else(|| split_after(3)) else {
-        return Err(format!("the day in `{text:.40}` is invalid or ambiguous"));
-    };
-
-    if time.is_empty() {
-        return Err("the time of day is missing".to_owned());
-    }
-    if time == "24:00"
-        && let Ok(next_day) = day.tomorrow()
-    {
-        return Ok(next_day.into());
-    }
-    match TIME_FORMATS
-        .iter()
-        .find_map(|format| Time::strptime(format, &time).ok())
-    {
-        Some(time) => Ok(day.to_datetime(time)),
-        None => Err(format!("`{time:.40}` is not a time of day")),
-    }
+/// Parses as many of the first four words as possible, and returns the remaining ones.
+fn parse_first_words<'a, T>(
+    words: &'a [&'a str],
+    separator: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Option<(T, &'a [&'a str])> {
+    (1..=4).rev().find_map(|count| {
+        let (first, rest) = words.split_at_checked(count)?;
+        Some((parse(&first.join(separator))?, rest))
+    })
 }
 
 fn parse_day(text: &str) -> Option<Date> {
@@ -122,6 +118,19 @@ fn parse_day(text: &str) -> Option<Date> {
         .iter()
         .filter_map(|format| Date::strptime(format, text).ok());
     days.find(|day| day.year() >= 1000)
+}
+
+fn parse_time_on(day: Date, text: &str) -> Option<DateTime> {
+    if text == "24:00" {
+        return Some(day.tomorrow().ok()?.into());
+    }
+    // The parser for ISO 8601 would drop an offset.
+    if text.contains(['+', '-']) {
+        return None;
+    }
+
+    let typed = TIME_FORMATS.iter().find_map(|format| Time::strptime(format, text).ok());
+    Some(day.to_datetime(typed.or_else(|| text.parse().ok())?))
 }
 
 fn parse_zone(text: &str) -> Result<TimeZone, String> {
@@ -133,7 +142,7 @@ fn parse_zone(text: &str) -> Result<TimeZone, String> {
     }
 
     // An abbreviation such as EST would ignore daylight saving time.
-    let name = text.to_uppercase();
+    let name = text.to_uppercase().replace(' ', "");
     let offset = parse_offset(name.trim_start_matches("UTC").trim_start_matches("GMT"));
     fixed_zone(offset.ok_or_else(|| format!("the time zone `{text:.40}` must be a region with a city, or an offset"))?)
 }
@@ -176,7 +185,11 @@ mod tests {
             "2027-1-15 12:00 PM -05:00",
             "15.01.2027, 22:30 GMT+5:30",
             "January 15, 2027 at 5pm UTC",
-            "15 Jan 2027 17:00 UTC",
+            "Fri 15 Jan 2027, 17:00 UTC",
+            "2027-01-15T24:00+07:00",
+            "2027-01-15 6:00\u{202f}PM (UTC + 1)",
+            "20270115T170000 UTC",
+            "2027-01-15 17 UTC",
         ] {
             let due: DueDate = text.parse().unwrap();
             assert_eq!(due.timestamp().to_string(), "2027-01-15T17:00:00Z", "{text}");
@@ -193,6 +206,8 @@ mod tests {
             ("01/02/27 18:00 UTC", "the day"),
             ("2027-01-15", "time of day"),
             ("2027-01-15 UTC", "time of day"),
+            ("2027-01-15 11:59 PM Eastern Time", "time zone `Eastern Time`"),
+            ("Mon 15 Jan 2027 17:00 UTC", "the day"),
             ("2027-01-15 25:00 UTC", "25:00"),
             ("2027-01-15 18:00", "time zone"),
             ("2027-01-15 06:00 PM", "time zone"),

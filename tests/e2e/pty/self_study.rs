@@ -7,12 +7,17 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
-const COURSE: &str = "title = 'C'\nlecture = ['b', 'a']\npart = [{ title = 'P', lessons = ['a.toml', 'b.toml'] }]";
+const COURSE: &str =
+    "title = 'C'\nattempt = 'first'\nlecture = ['b', 'a']\npart = [{ title = 'P', lessons = ['a.toml', 'b.toml'] }]";
 const QUESTION: &str = "{ say = 'Hello' }, { ask = 'Which?', choices = ['x', 'y'], answer = 1, why = 'So.' }";
 const CHAPTERS: &str =
     "{ chapter = 'Start', say = 'Alpha' }, { chapter = 'Middle', say = 'Beta' }, { chapter = 'End', say = 'Gamma' }";
 
 fn start(env: &TestEnv, words: &[&str]) -> Terminal {
+    start_with(env, &[], words)
+}
+
+fn start_with(env: &TestEnv, variables: &[(&str, &str)], words: &[&str]) -> Terminal {
     let dir = env.path().join("course");
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("course.toml"), COURSE).unwrap();
@@ -20,7 +25,8 @@ fn start(env: &TestEnv, words: &[&str]) -> Terminal {
         let lesson = format!("title = '{name}'\nsummary = 'S'\ncluster.standbys = 0\nstep = [{steps}]");
         fs::write(dir.join(format!("{name}.toml")), lesson).unwrap();
     }
-    Terminal::start_in(env, &[("REPLAB_COURSE", dir.to_str().unwrap())], words, SMALL)
+    let variables = [variables, &[("REPLAB_COURSE", dir.to_str().unwrap())]].concat();
+    Terminal::start_in(env, &variables, words, SMALL)
 }
 
 fn press_at(terminal: &mut Terminal, steps: &[(&str, &str)]) {
@@ -84,4 +90,31 @@ fn a_lecture_in_autoplay_opens_its_lessons_and_stops_at_a_question() {
     press_at(&mut terminal, &[("Which?", "1")]);
     terminal.until_text(phrases::FINISHED);
     leave(&env, &mut terminal);
+}
+
+#[lab_test(short)]
+fn a_students_points_follow_the_courses_rule() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let variables = [
+        ("REPLAB_HAND_INS", folder.path().to_str().unwrap()),
+        ("REPLAB_STUDENT", "Ada"),
+    ];
+    for wrong_then_right in ["2", "1"] {
+        let mut terminal = start_with(&env, &variables, &["play", "1"]);
+        press_at(
+            &mut terminal,
+            &[
+                ("Hello", " "),
+                ("Which?", wrong_then_right),
+                ("So.", " "),
+                (phrases::FINISHED, "q"),
+                (phrases::BACK_TO_START, "b"),
+                ("0 of 1 point", "q"),
+            ],
+        );
+        assert_eq!(terminal.exit(), 0);
+    }
 }

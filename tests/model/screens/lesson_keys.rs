@@ -9,6 +9,7 @@ use replab_ui::next_lesson::NextLesson;
 use replab_ui::panels::shell::ShellScreen;
 use replab_ui::saved_progress::SavedProgress;
 use replab_ui::view::View;
+use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
 
 use super::{flatten, picture, press, view};
 use crate::support::models::{self, name};
@@ -251,5 +252,17 @@ fn the_warning_about_an_unsaved_hand_in_outlasts_other_messages() {
     for key in [Key::Char('N'), Key::Down, Key::Char('q')] {
         assert_eq!(press(&mut view, &lab, key), []);
         assert!(picture(&lab, &view, SMALL).contains("ENOSPC"), "{key}");
+    }
+}
+
+#[test]
+fn the_dialogs_about_attempts_state_the_rule() {
+    for question in [Confirmation::GiveUp, Confirmation::Resume(Box::default())] {
+        let mut view = View {
+            attempt_rule: Some("THE-RULE".to_owned()),
+            ..view()
+        };
+        view.windows.push(Box::new(ConfirmWindow { question, choice: 0 }));
+        assert!(picture(&models::lesson(), &view, SMALL).contains("THE-RULE"));
     }
 }
