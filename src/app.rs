@@ -157,8 +157,8 @@ async fn run(cli: Cli) -> Result<u8> {
         } => {
             let mode = RunMode {
                 reports,
-                keep,
                 autoplay,
+                keep,
                 ..RunMode::from_args(common, headless)
             };
             let course = common.open_course()?;

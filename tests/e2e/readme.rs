@@ -159,9 +159,17 @@ fn tutorial_as_a_script_blocks_commits_then_loses_writes() {
     assert_eq!(lab.terminate(Signal::INT), Some(130));
 }
 
-/// Starts a documented command whose words need no quoting.
+/// Starts a documented command whose words need no quoting. A word with a dot is a file in the test's directory.
 fn start(env: &TestEnv, line: &str) -> Terminal {
-    let words: Vec<&str> = command(line).split(' ').skip(1).collect();
+    let locate = |word: &str| {
+        if word.contains('.') {
+            env.path().join(word).display().to_string()
+        } else {
+            word.to_owned()
+        }
+    };
+    let words: Vec<String> = command(line).split(' ').skip(1).map(locate).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
     Terminal::start(env, &words, (80, 24))
 }
 
@@ -191,7 +199,7 @@ fn playback_guide_leads_from_the_sandbox_to_slides() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
-    std::env::set_current_dir(env.path()).unwrap();
+    let talk = env.path().join("talk.toml");
     let [improvise, export, check, play, in_ci, slides, ..] = &blocks(PLAYBACK_GUIDE)[..] else {
         panic!("the guide has lost a step");
     };
@@ -202,7 +210,7 @@ fn playback_guide_leads_from_the_sandbox_to_slides() {
         }
     };
     let commands = || {
-        let steps = replab_scenario::load("./talk.toml").unwrap().script.steps;
+        let steps = replab_scenario::load(talk.to_str().unwrap()).unwrap().script.steps;
         steps
             .iter()
             .flat_map(|step| step.commands().to_vec())
@@ -225,7 +233,7 @@ fn playback_guide_leads_from_the_sandbox_to_slides() {
 
     let guide = read(PLAYBACK_GUIDE);
     let narrated = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
-    std::fs::write("talk.toml", narrated).unwrap();
+    std::fs::write(&talk, narrated).unwrap();
     assert_eq!(commands(), exported[..3]);
     assert_eq!(replab_scenario::check("talk.toml", narrated).count_summary(), None);
     run(check);
@@ -236,6 +244,9 @@ fn playback_guide_leads_from_the_sandbox_to_slides() {
     run(in_ci);
     run(slides);
     for file in ["junit.xml", "slide.svg", "talk.html", "talk.cast"] {
-        assert!(std::fs::read_to_string(file).unwrap().contains("s1"), "{file}");
+        assert!(
+            std::fs::read_to_string(env.path().join(file)).unwrap().contains("s1"),
+            "{file}"
+        );
     }
 }

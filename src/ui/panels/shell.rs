@@ -346,7 +346,7 @@ pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
                 ExpectedKey::Space
                     if shell.is_at_empty_prompt() && script.shown_mistake(model.shared.now).is_some() =>
                 {
-                    add("Space", "rebuilds the lab")
+                    add("Space", "rebuilds the lab");
                 }
                 ExpectedKey::Space if shell.is_at_empty_prompt() => add("Space", "continues"),
                 ExpectedKey::Digit if shell.is_at_empty_prompt() => add("1-9", "answers"),
