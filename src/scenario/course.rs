@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use replab_model::vocabulary::text::{shell_quote_if_needed, toml_file_stem};
 
-use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
+use crate::{Consent, Diagnostics, Edition, LoadError, Scenario, Severity};
 
 mod attempt_rule;
 mod due_date;
@@ -24,7 +24,12 @@ pub const COURSE_FILE: &str = "course.toml";
 
 /// The course that ships with the program.
 pub static BUILT_IN: LazyLock<Course> = LazyLock::new(|| {
-    let (course, diagnostics) = file::parse("assets/course.toml", include_str!("assets/course.toml"), None);
+    let (course, diagnostics) = file::parse(
+        "assets/course.toml",
+        include_str!("assets/course.toml"),
+        None,
+        Severity::Error,
+    );
     course.unwrap_or_else(|| unreachable!("the tests read this file: {diagnostics}"))
 });
 
@@ -109,12 +114,18 @@ impl Course {
     /// Reads the course in a folder; `path` is the folder or its [`COURSE_FILE`]. The lessons must exist, but are not
     /// read.
     pub fn open(path: &Path) -> Result<Self, LoadError> {
-        let (course, diagnostics) = Self::check(path)?;
+        // Earlier releases accepted any offset in a due date, and an upgrade must not lock students out of their course.
+        let (course, diagnostics) = Self::read(path, Severity::Warning)?;
         Ok(course.ok_or(diagnostics)?)
     }
 
-    /// Like [`Self::open`], with the warnings. The course is None if its file has errors.
+    /// Like [`Self::open`], with the warnings. The course is None if its file has errors, which here include a due
+    /// date with an impossible offset.
     pub fn check(path: &Path) -> Result<(Option<Self>, Diagnostics), LoadError> {
+        Self::read(path, Severity::Error)
+    }
+
+    fn read(path: &Path, offset_severity: Severity) -> Result<(Option<Self>, Diagnostics), LoadError> {
         let dir = if is_course_file(path) {
             path.parent().unwrap_or(path)
         } else {
@@ -158,6 +169,7 @@ impl Course {
             &file.display().to_string(),
             &crate::read(&file, "a course")?,
             Some(dir),
+            offset_severity,
         ))
     }
 

@@ -10,6 +10,7 @@ use files::{FoundFile, find_files, skip};
 use lessons::Lessons;
 use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
 use replab_homework::{GradedFile, Grades, GradingRules, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
+use replab_scenario::course::Course;
 
 use crate::app::print::{print, print_json, print_message};
 use crate::cli::output_file::{self, FileKind};
@@ -67,6 +68,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         print(&render_text(&grades))?;
     }
 
+    warn_of_impossible_offsets(&course)?;
     for extension in &rules.extensions {
         let name = &extension.student;
         let count = grades.students.iter().filter(|student| student.is_called(name)).count();
@@ -105,6 +107,17 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         Some(error) => Err(error),
         None => Ok(exit::OK),
     }
+}
+
+fn warn_of_impossible_offsets(course: &Course) -> Result<()> {
+    for part in course.lessons.chunk_by(|a, b| a.part == b.part) {
+        if let Some(due) = &part[0].due
+            && let Err(why) = due.validate_offset()
+        {
+            print_message(&format!("\"{}\" was graded as due on {due}, but {why}", part[0].part))?;
+        }
+    }
+    Ok(())
 }
 
 /// A graded file with its lesson, if that is known.

@@ -33,6 +33,17 @@ impl DueDate {
     pub fn timestamp(&self) -> Timestamp {
         self.0.timestamp()
     }
+
+    /// Fails if no time zone has its offset, as when "14:00-16:00" was meant as a range of times.
+    pub fn validate_offset(&self) -> Result<(), String> {
+        let offset = self.0.offset();
+        if (Offset::constant(-12)..=Offset::constant(14)).contains(&offset) {
+            return Ok(());
+        }
+        Err(format!(
+            "no time zone has the offset {offset}, and a range of times can't be a due date; write one like {EXAMPLES}"
+        ))
+    }
 }
 
 impl fmt::Display for DueDate {
@@ -63,7 +74,7 @@ fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {
         && let Some(time) = pieces.time()
         && let Some(offset) = pieces.to_numeric_offset()
     {
-        return Ok((pieces.date().to_datetime(time), fixed_zone(offset)?));
+        return Ok((pieces.date().to_datetime(time), TimeZone::fixed(offset)));
     }
 
     let words = split_words(text);
@@ -144,7 +155,9 @@ fn parse_zone(text: &str) -> Result<TimeZone, String> {
     // An abbreviation such as EST would ignore daylight saving time.
     let name = text.to_uppercase().replace(' ', "");
     let offset = parse_offset(name.trim_start_matches("UTC").trim_start_matches("GMT"));
-    fixed_zone(offset.ok_or_else(|| format!("the time zone `{text:.40}` must be a region with a city, or an offset"))?)
+    offset
+        .map(TimeZone::fixed)
+        .ok_or_else(|| format!("the time zone `{text:.40}` must be a region with a city, or an offset"))
 }
 
 /// Reads "+1", "-05" or "+05:30".
@@ -155,16 +168,6 @@ fn parse_offset(text: &str) -> Option<Offset> {
         .find_map(|format| Time::strptime(format, digits).ok())?;
     let offset = Offset::try_from(time.duration_since(Time::midnight())).ok()?;
     Some(if text.starts_with('-') { -offset } else { offset })
-}
-
-fn fixed_zone(offset: Offset) -> Result<TimeZone, String> {
-    if (Offset::constant(-12)..=Offset::constant(14)).contains(&offset) {
-        Ok(TimeZone::fixed(offset))
-    } else {
-        Err(format!(
-            "no time zone has the offset {offset}, and a range of times can't be a due date"
-        ))
-    }
 }
 
 #[cfg(test)]
@@ -214,7 +217,6 @@ mod tests {
             ("2027-07-15 18:00 EST", "EST"),
             ("2027-01-15 18:00 Europe/Berln", "Berln"),
             ("2027-01-15 18:00+01:00 UTC", "offset"),
-            ("2027-01-15 14:00-16:00", "-16"),
         ] {
             let why = text.parse::<DueDate>().unwrap_err();
             assert!(why.contains(part), "{text}: {why}");

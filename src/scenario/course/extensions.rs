@@ -6,7 +6,7 @@ use super::file::read_due_date;
 use super::{Course, DueDate};
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
-use crate::{LoadError, fields};
+use crate::{LoadError, Severity, fields};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Extension {
@@ -23,7 +23,7 @@ impl Course {
         let name = path.display().to_string();
         let source = crate::read(path, "a list of extensions")?;
         let mut reader = FileReader::new(&name, &source);
-        let extensions = reader.parse_and_check_toml(&fields::EXTENSIONS).map(|tree| {
+        let extensions = reader.parse_and_check_toml(&fields::course::EXTENSIONS).map(|tree| {
             let file = TomlTable {
                 source: &source,
                 fields: &tree,
@@ -56,7 +56,7 @@ impl Course {
         Some(Extension {
             student: table.text("student")?.text.trim().to_owned(),
             part,
-            due: read_due_date(reader, table)?,
+            due: read_due_date(reader, table, Severity::Error)?,
         })
     }
 }

@@ -256,6 +256,19 @@ fn the_option_wins_over_the_courses_rule_and_that_over_the_default() {
 }
 
 #[test]
+fn a_course_with_an_impossible_offset_fails_the_check_but_is_graded_with_a_warning() {
+    let desk = Desk::new(&[("1", played("Ada", 1, 1))]);
+    for (time, check_code, has_warning) in [("14:00-06:00", 0, false), ("14:00-16:00", 3, true)] {
+        let course = format!("title = 'C'\npart = [{{ title = 'P', lessons = 'hw.toml', due = '2026-01-10 {time}' }}]");
+        fs::write(desk.path().join("course.toml"), course).unwrap();
+
+        assert_eq!(desk.run("check .").status.code(), Some(check_code));
+        assert_eq!(totals(&desk.grades(COURSE)), json!([["Ada", 5, 0, 5]]));
+        assert_eq!(!desk.run("grade in --course .").stderr.is_empty(), has_warning);
+    }
+}
+
+#[test]
 fn a_mistyped_extension_is_reported() {
     let desk = desk_with_course(&[("ada.replab-seat/1", played("ben", 11, 1))]);
     for (student, part, code, is_reported) in [
