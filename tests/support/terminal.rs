@@ -3,7 +3,7 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
@@ -407,14 +407,19 @@ impl Terminal {
         self.master.as_ref().unwrap().resize(Size::new(rows, cols)).unwrap();
     }
 
-    /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
-    pub fn stop_reading(&self) {
+    /// Opens the program's side of the terminal for writes that don't block.
+    fn open_device(&self) -> File {
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
-        let mut tty = OpenOptions::new()
+        OpenOptions::new()
             .write(true)
             .custom_flags(flags)
             .open(&self.device)
-            .unwrap();
+            .unwrap()
+    }
+
+    /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
+    pub fn stop_reading(&self) {
+        let mut tty = self.open_device();
         self.seen().reading = Reading::Ends;
         let end = Instant::now() + DEADLINE;
         let poll_timeout = Timespec {
@@ -448,9 +453,7 @@ impl Terminal {
 
     /// The same right after this key was typed this many times, about as fast as the program takes them.
     pub fn close_window_after(&mut self, key: &str, times: usize) {
-        // The clock on the screen continues, so something comes; the reader's end of the terminal is closed with it.
-        self.seen().closing = true;
-        self.until_ended();
+        self.end_reader();
         for _ in 0..times {
             self.keys(key);
             std::thread::sleep(Duration::from_micros(100));
@@ -459,6 +462,19 @@ impl Terminal {
         // Some terminals type Enter and ^D when they close, and the program must survive that too.
         let master = self.master.take().expect("an open window");
         drop(master.as_ref().write_all(b"\n\x04"));
+    }
+
+    /// Closes the window without typing anything.
+    pub fn close_window_silently(&mut self) {
+        self.end_reader();
+        self.master = None;
+    }
+
+    fn end_reader(&self) {
+        self.seen().closing = true;
+        // This wakes the reader, which then closes its end of the terminal.
+        drop(self.open_device().write(&[0]));
+        self.until_ended();
     }
 
     /// Waits for the end; the exit code. A terminal that doesn't read does so only after that.

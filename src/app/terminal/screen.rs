@@ -101,6 +101,7 @@ impl Screen {
                         return Some(input);
                     }
                 }
+                () = self.tty.wait_for_hangup() => return None,
                 () = self.shells.update_view(&mut self.view) => return Some(self.resize_input()),
                 job = self.jobs.next_signal() => match job {
                     JobEvent::Stop => self.suspend_process().ok()?,

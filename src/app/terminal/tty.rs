@@ -14,11 +14,13 @@ use std::time::Duration;
 use replab_model::lock_ignoring_poison;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
-use rustix::termios::{QueueSelector, tcflush, tcgetpgrp, ttyname};
+use rustix::termios::{QueueSelector, isatty, tcflush, tcgetpgrp, ttyname};
 use tokio::sync::Notify;
 
 /// Time for a terminal to accept the last output.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a screen that has nothing to draw checks that its terminal is still there.
+const HANGUP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A full terminal is tried again after this time at the latest.
 const RETRY_INTERVAL: Timespec = Timespec {
     tv_sec: 0,
@@ -78,6 +80,16 @@ impl Tty {
     pub async fn wait_until_drained(&self) {
         while matches!(self.is_output_drained(), Ok(false)) {
             self.0.written.notified().await;
+        }
+    }
+
+    /// Waits until the terminal has been closed. A program that `su -c` has started gets no SIGHUP when that happens.
+    pub async fn wait_for_hangup(&self) {
+        loop {
+            tokio::time::sleep(HANGUP_CHECK_INTERVAL).await;
+            if !isatty(&self.0.file) {
+                return;
+            }
         }
     }
 

@@ -94,6 +94,21 @@ fn closing_the_window_while_typing_does_not_hang() {
     }
 }
 
+/// Only the shell gets the SIGHUP here, and the start screen draws nothing that could fail.
+#[lab_test]
+fn start_screen_exits_when_its_window_closes_without_a_signal() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    let script = r#"trap '' HUP; "$0" --runtime process; exit $?"#;
+    let words = ["sh", "-c", script, env!("CARGO_BIN_EXE_replab")].map(str::to_owned);
+    let mut terminal = Terminal::start_program(&env, &[], words.into(), SMALL);
+    terminal.until_text(phrases::FIRST_LESSON);
+    terminal.close_window_silently();
+    assert_eq!(terminal.exit(), 129);
+}
+
 #[lab_test]
 fn every_exit_cleans_up() {
     check_every_exit(Backend::Process, false);
