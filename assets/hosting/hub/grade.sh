@@ -12,7 +12,9 @@ if [ -z "$(find /hand-ins -type f -print -quit)" ]; then
   exit 2
 fi
 
-if [ -e /teacher/extensions.toml ]; then set -- --extensions /teacher/extensions.toml "$@"; fi
+if [ -e /teacher/extensions.toml ]; then
+  case " $* " in *" --extensions"*) ;; *) set -- --extensions /teacher/extensions.toml "$@" ;; esac
+fi
 case " $* " in *" --gradebook"*) ;; *) set -- --gradebook /grades/gradebook.csv "$@" ;; esac
 
 exec replab grade /hand-ins --default-attempt highest --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"

@@ -195,6 +195,8 @@ fn a_term_ends_with_the_expected_grades() {
     ben.until_text("You earned 6 points");
     ben.browser().screenshot("term-start");
     work_with_an_extension(&term);
+    let own_option = ["run", "--rm", "-T", "grade", "--extensions", "/teacher/extensions.toml"];
+    assert!(term.class.compose(&own_option).status().unwrap().success());
     term.assert_grades();
     ben.open(&format!("file://{}", term.class.file("grades/grades.html").display()));
     ben.browser().screenshot("term-grades");
