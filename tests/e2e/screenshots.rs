@@ -66,7 +66,7 @@ fn save_animation(mut lab: Terminal) {
     lab.command("kill p");
     take_frame(&lab, "Try 5/5");
     lab.command("failover");
-    lab.until_text("tl 2");
+    lab.until_text("s2 is streaming from s1");
     lab.command("verify");
     take_frame(&lab, "No guarantee");
 

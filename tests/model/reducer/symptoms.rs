@@ -4,6 +4,7 @@ use insta::assert_snapshot;
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::archive::archiver::ArchiverSample;
 use replab_model::cluster::command::WhyCommand;
+use replab_model::cluster::messages::{InFlight, WriterPulse};
 use replab_model::cluster::nodes::inspection::{Inspection, Session, Wait, WaitKind, XminHolder};
 use replab_model::cluster::nodes::sample::{LockWait, SlotRow, WaitingCommit};
 use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
@@ -521,4 +522,30 @@ fn step_that_has_met_an_overload_gets_five_times_as_long() {
         });
         assert_eq!(failed_after, Some(seconds), "{overloads:?}");
     }
+}
+
+/// The server's sample may show that the commits were released before the clients' next report does.
+#[test]
+fn writes_that_a_rule_has_just_released_are_not_reported_as_hanging() {
+    let hanging = finding("p", Symptom::CommitsWait);
+    let standbys = [("s1", "async", 100), ("s2", "async", 100)];
+    let mut lab = Lab::with(None);
+    lab.msg(Msg::FirstAck(name("p")));
+    lab.observe("p", primary("FIRST 1 (other)", &standbys, 1));
+    lab.settle();
+    lab.msg(Msg::Pulse(WriterPulse {
+        waiting: vec![InFlight {
+            client: 1,
+            seq: 1,
+            age_us: 60_000_000,
+        }],
+        ..WriterPulse::default()
+    }));
+
+    lab.observe("p", primary("", &standbys, 0));
+    lab.wait_ms(200);
+    assert_eq!(lab.count(&hanging), 0);
+
+    lab.settle();
+    assert_eq!(lab.count(&hanging), 1, "the write still hasn't returned");
 }
