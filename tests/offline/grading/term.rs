@@ -263,8 +263,12 @@ fn a_course_with_an_impossible_offset_fails_the_check_but_is_graded_with_a_warni
         fs::write(desk.path().join("course.toml"), course).unwrap();
 
         assert_eq!(desk.run("check .").status.code(), Some(check_code));
-        assert_eq!(totals(&desk.grades(COURSE)), json!([["Ada", 5, 0, 5]]));
-        assert_eq!(!desk.run("grade in --course .").stderr.is_empty(), has_warning);
+
+        let output = desk.run("grade in --json --course .");
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(!output.stderr.is_empty(), has_warning);
+        let grades = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(totals(&grades), json!([["Ada", 5, 0, 5]]));
     }
 }
 
