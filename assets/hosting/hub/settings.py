@@ -1,5 +1,6 @@
 """Reads and validates what the teacher provides: the variables of compose.yaml, and the class folder."""
 
+import json
 import math
 import os
 import re
@@ -62,11 +63,30 @@ def seat_options() -> str:
 
     if (COURSE / "course.toml").exists():
         check_readable_by_seats(COURSE)
-        run_replab([*options.split(), "check", str(COURSE)], "The course is not valid")
+        validate_course(COURSE, options.split())
     elif any(COURSE.rglob("*.toml")):
         advice = "Move your course's files directly into it, or write one with `replab new course/course.toml`."
         raise SettingError(f"The course folder has lessons, but no course.toml. {advice}")
     return options
+
+
+def validate_course(folder: Path, options: list[str]) -> None:
+    """Raises SettingError, except for a mistake in course.toml that the seats tolerate, which gets a warning."""
+    problem = "The course is not valid"
+    try:
+        run_replab([*options, "check", str(folder)], problem)
+    except SettingError as error:
+        if files_with_errors(folder, options) != {folder / "course.toml"}:
+            raise
+        # This opens the course as a seat does.
+        run_replab([*options, "--course", str(folder), "list", "--progress"], problem)
+        warn(str(error))
+
+
+def files_with_errors(course: Path, options: list[str]) -> set[Path]:
+    result = subprocess.run(["replab", *options, "check", "--json", str(course)], capture_output=True, check=False)
+    diagnostics = json.loads(result.stdout or "[]")
+    return {Path(row["file"]) for row in diagnostics if row["severity"] == "error"}
 
 
 def run_replab(args: list[str], problem: str) -> None:
