@@ -8,10 +8,10 @@ from unittest.mock import patch
 from settings import SettingError, validate_course
 
 LESSON = "title = 'T'\nsummary = 'S'\nstep = [{ say = 'Hello.' }]\n"
-NEEDS_CONSENT = LESSON + "settings.archive_command = 'cp %p /archive'\n"
+NEEDS_CONSENT = LESSON + "settings.promote_trigger_file = 'x'\n"
 
 
-def count_warnings(time, lesson):
+def count_warnings(time: str, lesson: str) -> int:
     course = f"title = 'C'\npart = [{{ title = 'P', lessons = 'hw.toml', due = '2027-01-15 {time}' }}]"
     with tempfile.TemporaryDirectory() as folder, patch("settings.warn") as warn:
         Path(folder, "course.toml").write_text(course)
@@ -21,11 +21,11 @@ def count_warnings(time, lesson):
 
 
 class Course(unittest.TestCase):
-    def test_a_due_date_that_an_earlier_release_accepted_only_gets_a_warning(self):
+    def test_a_due_date_that_an_earlier_release_accepted_only_gets_a_warning(self) -> None:
         self.assertEqual(count_warnings("14:00 UTC", LESSON), 0)
         self.assertEqual(count_warnings("14:00-16:00", LESSON), 1)
 
-    def test_other_mistakes_stop_the_hub(self):
+    def test_other_mistakes_stop_the_hub(self) -> None:
         for time, lesson in [("soon", LESSON), ("14:00 UTC", NEEDS_CONSENT), ("14:00-16:00", "title =")]:
             with self.subTest(time), self.assertRaises(SettingError):
                 count_warnings(time, lesson)
