@@ -27,7 +27,8 @@ window.WebSocket = class extends WebSocket {
 async function reloadOnceReachable() {
   const options = { redirect: "manual", cache: "no-store", signal: AbortSignal.timeout(2 * RETRY_MS) };
   const response = await fetch("token", options).catch(() => null);
-  if (response && response.status < 500) {
+  // While the hub is starting, its proxy has no routes yet, and answers with 404.
+  if (response && response.status < 500 && response.status !== 404) {
     location.reload();
   } else {
     setTimeout(reloadOnceReachable, RETRY_MS);

@@ -168,7 +168,7 @@ fn a_term_ends_with_the_expected_grades() {
         .replace("Three", "Third")
         .replace("mistakes.", "mistakes, too.");
     fs::write(term.class.file("course/homework.toml"), corrected).unwrap();
-    ada.reconnect();
+    reconnect_through_a_starting_proxy(&ada);
     until_total(&ada, "3 of 7");
     resume(&ada, "76");
     finish_with_total(&ada, "7 of 7");
@@ -203,6 +203,20 @@ fn a_term_ends_with_the_expected_grades() {
     drop(ben);
 
     restore_without_owners(&term);
+}
+
+/// A real proxy lacks its routes for less than a second, so its 404 is imitated. The page must ask again before it reloads.
+fn reconnect_through_a_starting_proxy(tab: &Tab) {
+    tab.browser().eval(
+        "const realFetch = window.fetch;
+         let requests = 0;
+         window.fetch = async (...request) => {
+           sessionStorage.requests = ++requests;
+           return requests === 1 ? new Response('', { status: 404 }) : realFetch(...request);
+         };",
+    );
+    tab.reconnect();
+    tab.browser().until("sessionStorage.requests > 1");
 }
 
 /// The student's own screen only knows the general due date. Their second answer doesn't count, and they get no notes.
