@@ -80,7 +80,8 @@ fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<D
     };
 
     let mut results = vec![(file.display().to_string(), Ok(diagnostics))];
-    if let Some(course) = &course {
+    // A course can still be played despite some errors in its file, and then its lessons must be checked too.
+    if let Some(course) = course.or_else(|| Course::open(path).ok()) {
         results.extend(course.lessons.iter().map(|lesson| check_lesson(&lesson.source)));
     }
     results

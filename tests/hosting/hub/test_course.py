@@ -26,6 +26,12 @@ class Course(unittest.TestCase):
         self.assertEqual(count_warnings("14:00-16:00", LESSON), 1)
 
     def test_other_mistakes_stop_the_hub(self) -> None:
-        for time, lesson in [("soon", LESSON), ("14:00 UTC", NEEDS_CONSENT), ("14:00-16:00", "title =")]:
+        cases = [
+            ("soon", LESSON),
+            ("14:00 UTC", NEEDS_CONSENT),
+            ("14:00-16:00", NEEDS_CONSENT),
+            ("14:00-16:00", "title ="),
+        ]
+        for time, lesson in cases:
             with self.subTest(time), self.assertRaises(SettingError):
                 count_warnings(time, lesson)
