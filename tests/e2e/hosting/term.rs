@@ -195,8 +195,7 @@ fn a_term_ends_with_the_expected_grades() {
     ben.until_text("You earned 6 points");
     ben.browser().screenshot("term-start");
     work_with_an_extension(&term);
-    let own_option = ["run", "--rm", "-T", "grade", "--extensions", "/teacher/extensions.toml"];
-    assert!(term.class.compose(&own_option).status().unwrap().success());
+    grade_with_another_extensions_file(&term);
     term.assert_grades();
     ben.open(&format!("file://{}", term.class.file("grades/grades.html").display()));
     ben.browser().screenshot("term-grades");
@@ -232,6 +231,18 @@ fn work_with_an_extension(term: &Term) {
     answer_first_question(&tab, "2");
     tab.open(&format!("{}/hub/user-redirect/?arg=notes", term.class.url()));
     tab.until_text(phrases::HINT_OFFER);
+}
+
+/// The file that the teacher names replaces the default one, so the latecomer's work is late.
+fn grade_with_another_extensions_file(term: &Term) {
+    let extension = "[[extension]]\nstudent = 'ada'\npart = 'Week 1'\ndue = 2099-07-03T00:00:00Z";
+    fs::write(term.class.file("teacher/other.toml"), extension).unwrap();
+
+    let arguments = ["run", "--rm", "-T", "grade", "--extensions", "/teacher/other.toml"];
+    assert!(term.class.compose(&arguments).status().unwrap().success());
+
+    let gradebook = fs::read_to_string(term.class.file("grades/gradebook.csv")).unwrap();
+    assert_eq!(gradebook, EXPECTED_GRADEBOOK.replace(",,6\r\n", ",,0\r\n"));
 }
 
 fn restore_without_owners(term: &Term) {
