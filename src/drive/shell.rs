@@ -128,6 +128,9 @@ pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> Action
     // The next command must know whether the script has started, stopped or promoted the server.
     let observe = async {
         let _ = op.lab.runtime.is_up(node).await;
+        if let Ok(control) = op.lab.control_connection(node) {
+            control.end_backoff().await;
+        }
         op.lab.sample_node(node).await;
     };
     let _ = timeout(OBSERVE_TIMEOUT, observe).await;

@@ -18,6 +18,7 @@ everywhere! { WriterPlan::default();
     a_standby_built_from_nothing_is_like_any_other [as_processes: Quick, in_docker_18: Extended];
     a_subscription_between_two_servers_is_followed [as_processes: Short, in_docker_18: Extended];
     host_lines_apply_to_a_standby_that_had_no_shell [as_processes: Quick, in_docker_18: Extended];
+    next_command_connects_once_a_script_allows_logins [as_processes: Short, in_docker_18: Extended];
     short_chaos;
     sql_promotion_repointing_and_rule_are_followed;
     long_chaos_2 [as_processes: Nightly, in_docker_18: Extended];
@@ -53,6 +54,27 @@ async fn assert_nothing_is_lost(harness: &mut Harness) {
     let verdict = harness.model().verification.as_ref().unwrap().verdict.clone();
     assert_eq!(verdict, Verdict::Sound, "{}", harness.journal());
     assert_eq!(harness.model().unsafe_election, None, "{}", harness.journal());
+}
+
+/// The lab backs off while a server refuses it, as during `pg_ctl restart`. Here the refusal lasts long enough for a
+/// backoff of seconds, and no log line announces its end.
+async fn next_command_connects_once_a_script_allows_logins(mut harness: Harness) {
+    let statements = [
+        "ALTER ROLE replab NOLOGIN",
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = user AND pid <> pg_backend_pid()",
+        "SELECT pg_sleep(5)",
+        "ALTER ROLE replab LOGIN",
+    ];
+    let options = statements.map(|statement| format!("-c '{statement}'")).join(" ");
+    harness
+        .command(&format!("shell p psql -v ON_ERROR_STOP=1 {options}"))
+        .await;
+
+    harness.command("sync first 1 (s1)").await;
+
+    let rule = harness.psql("p", "SHOW synchronous_standby_names").await;
+    assert_eq!(rule, "FIRST 1 (s1)");
+    harness.close().await;
 }
 
 async fn sql_promotion_repointing_and_rule_are_followed(mut harness: Harness) {
