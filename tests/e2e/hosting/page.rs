@@ -41,7 +41,10 @@ fn a_seat_behaves_like_a_web_page() {
     let permissions = json!({"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]});
     tab.browser().call("Browser.grantPermissions", permissions);
 
-    // Once replab has answered a click, it has also redrawn for the window's size, which moves the text.
+    // Once replab has answered a key, it has also redrawn for the window's size, which moves the text.
+    tab.keys("j");
+    tab.keys("j");
+    tab.until_text("▸ Watch");
     tab.drag_over("sandbox", 0);
     tab.until_text(&format!("▸ {}", phrases::OPEN_SANDBOX));
     tab.drag_over("sandbox", 7);
