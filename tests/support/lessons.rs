@@ -11,13 +11,15 @@ use replab_recording::RecordingIndex;
 use replab_report::Report;
 
 /// The lessons that can fail on a busy machine.
-const NEED_IDLE_MACHINE: [&str; 3] = [
+const NEED_IDLE_MACHINE: [&str; 4] = [
     // It compares the throughput of one, two and three servers.
     "05-read-scaling",
     // It allows one second to notice a crash.
     "24-automatic-failover",
     // It allows ten seconds for a restart.
     "69-restart-all-nodes",
+    // A killed Patroni must be running again before its lease of 20 seconds expires.
+    "70-haproxy",
 ];
 
 /// What the runner must know about a lesson before it is played.
