@@ -170,8 +170,15 @@ impl Control {
     pub async fn config_errors(&self) -> Result<Vec<String>, ControlError> {
         self.with_shared_session(async |session| {
             let statement = session.statement(inspection::CONFIG_ERRORS).await?;
-            let row = session.client.query_one(&statement, &[]).await?;
-            Ok(sanitized(column_value(&row, 0)?))
+            let mut errors = Vec::new();
+            for row in session.client.query(&statement, &[]).await? {
+                let line: i32 = column_value(&row, 0)?;
+                let path: String = column_value(&row, 1)?;
+                let error: String = column_value(&row, 2)?;
+                let file = path.rsplit('/').next().unwrap_or(&path);
+                errors.push(escape_control_chars(&format!("line {line} of {file}: {error}")));
+            }
+            Ok(errors)
         })
         .await
     }

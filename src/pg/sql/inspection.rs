@@ -105,9 +105,13 @@ WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIM
 
 /// The lines of the configuration files that are invalid. A valid change that needs a restart is listed as an error too,
 /// but reading the files marks it as pending. Values are left out, because they may contain passwords.
+/// Columns: the line's number, the file's path, and the error.
+///
+/// The caller shortens the path. On PostgreSQL 19, the first lookup of `regexp_replace` writes a page of `pg_proc` to the
+/// WAL, which would reset `replay_lag` on an idle primary.
 pub const CONFIG_ERRORS: &str = "\
-SELECT ARRAY(SELECT concat_ws(': ', format('line %s of %s', sourceline, regexp_replace(sourcefile, '.*/', '')), name, error)
-    FROM pg_show_all_file_settings() f
-    WHERE error IS NOT NULL AND sourcefile IS NOT NULL
-        AND (SELECT pending_restart FROM pg_show_all_settings() s WHERE s.name = lower(f.name)) IS NOT TRUE
-    LIMIT 3)";
+SELECT sourceline, sourcefile, concat_ws(': ', name, error)
+FROM pg_show_all_file_settings() f
+WHERE error IS NOT NULL AND sourcefile IS NOT NULL
+    AND (SELECT pending_restart FROM pg_show_all_settings() s WHERE s.name = lower(f.name)) IS NOT TRUE
+LIMIT 3";
