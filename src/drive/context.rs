@@ -30,6 +30,7 @@ use crate::lab::consoles::Consoles;
 use crate::link::Network;
 use crate::patroni::Patroni;
 use crate::repair_test::SharedBaseline;
+use crate::running_actions::RunningActions;
 use crate::stream_errors::StreamErrors;
 use crate::subscriptions::Subscriptions;
 use crate::trace::TraceGeneration;
@@ -60,6 +61,7 @@ pub struct Context {
     pub shutdown: CancellationToken,
     pub idle_mode: IdleMode,
     pub shell_activity: ShellActivity,
+    pub(super) actions: RunningActions,
     pub(super) baseline: SharedBaseline,
     pub(super) cluster: Cluster,
     pub(super) network: Network,
@@ -104,6 +106,7 @@ impl Context {
             shutdown: CancellationToken::new(),
             idle_mode: IdleMode::default(),
             shell_activity: ShellActivity::default(),
+            actions: RunningActions::default(),
             baseline: SharedBaseline::default(),
             cluster: Cluster::default(),
             network: Network::default(),

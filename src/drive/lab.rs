@@ -227,8 +227,9 @@ pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult 
 
     link::remove_all_links(lab);
     lab.clients.configs.lock().await.clear();
-    let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
-    gone.into_iter().collect::<Result<(), _>>()?;
+    // The changes of a cancelled comparison go away with the nodes, and mustn't be reverted on the new ones.
+    lock_ignoring_poison(&lab.comparison).take();
+    lab.runtime.destroy_nodes().await?;
     archive::store::empty(lab).await?;
     for name in &names {
         op.steps

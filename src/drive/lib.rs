@@ -12,6 +12,7 @@ use std::time::Duration;
 use replab_model::OpId;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput};
+use replab_model::vocabulary::error_report::ErrorReport;
 use tokio::time::sleep;
 
 mod archive;
@@ -31,6 +32,7 @@ mod region;
 mod repair_test;
 mod restore;
 mod rule;
+mod running_actions;
 pub mod runtime_events;
 mod session;
 mod shared_rows;
@@ -69,8 +71,15 @@ type ActionResult = Result<OpOutput>;
 /// Executes one action and reports its result.
 pub async fn execute_and_report_action(lab: Arc<Context>, id: OpId, action: Action) {
     let op = Operation::new(&lab, id);
+    if matches!(action, Action::Reset(_)) {
+        lab.actions.cancel_before(id).await;
+    }
+
     let result = tokio::select! {
-        done = execute(&op, &action) => done.map_err(Into::into),
+        done = lab.actions.run(id, boxed(|| execute(&op, &action))) => match done {
+            Some(result) => result.map_err(Into::into),
+            None => Err(ErrorReport::cancelled()),
+        },
         () = lab.shutdown.cancelled() => Err("the lab is closing".into()),
     };
 

@@ -122,6 +122,7 @@ impl AnyRuntime {
         async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
         async fn open_shell(node: &NodeName, spec: &ShellSpec) -> Result<Shell>;
         async fn destroy(node: &NodeName) -> Result<()>;
+        async fn destroy_nodes() -> Result<()>;
         async fn empty_store() -> Result<()>;
         async fn destroy_all() -> Result<()>;
     }

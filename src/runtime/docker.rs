@@ -79,6 +79,8 @@ pub struct DockerRuntime {
     root: OnceCell<Option<PathBuf>>,
     /// Tasks that create or remove resources. They must finish before the lab is torn down.
     tasks: TaskTracker,
+    /// The same for the tasks that create nodes. A reset waits only for these, because the sidecar keeps running.
+    node_creations: TaskTracker,
     /// Whether a node was started since `prepare_templates`. Locked by a node's first start, see `start_with_script`.
     any_started: tokio::sync::Mutex<bool>,
     prepared: Mutex<Option<Prepared>>,
@@ -119,6 +121,7 @@ impl DockerRuntime {
             nodes,
             root: OnceCell::new(),
             tasks: TaskTracker::new(),
+            node_creations: TaskTracker::new(),
             any_started: tokio::sync::Mutex::default(),
             prepared: Mutex::default(),
             reachability: tokio::sync::Mutex::default(),

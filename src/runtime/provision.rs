@@ -80,6 +80,8 @@ pub trait Provision: Power {
     fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> impl Future<Output = Result<Shell>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
+    /// Removes all nodes, including any that a cancelled call has only partly created or removed.
+    fn destroy_nodes(&self) -> impl Future<Output = Result<()>> + Send;
     /// Removes the archive and all backups. Every node must have been destroyed.
     fn empty_store(&self) -> impl Future<Output = Result<()>> + Send;
     /// Removes everything of this lab: nodes, network, store, directories. Templates and images stay.

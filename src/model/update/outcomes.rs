@@ -11,7 +11,7 @@ use crate::commands::handler::{self, Completed};
 use crate::diagnosis::journal::describe_error_since;
 use crate::lessons::script::Script;
 use crate::vocabulary::durations::format_seconds;
-use crate::vocabulary::error_report::ErrorReport;
+use crate::vocabulary::error_report::{ErrorKind, ErrorReport};
 use crate::vocabulary::sentences::Sentences;
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
@@ -50,6 +50,10 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             }
         }
         Ok(output) => Ok(output),
+        Err(error) if error.kind == ErrorKind::Cancelled => {
+            on_cancelled(model, id, &op, error);
+            return Vec::new();
+        }
         Err(error) => {
             // The explanation must not advise the command that has just failed.
             record_attempt(model, id, &op, true);
@@ -180,6 +184,17 @@ pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str)
         model.log(EntryKind::SessionEnded, Tone::Warn, text);
     }
     Vec::new()
+}
+
+/// Nothing has gone wrong, and nothing needs to be undone, because the reset replaces the cluster.
+fn on_cancelled(model: &mut ModelMut, id: OpId, op: &Op, error: ErrorReport) {
+    model.shared.record_result(id, Some(error.message.clone()));
+    if let Some(command) = &op.command {
+        let text = format!("{command}: {error}");
+        let kind = EntryKind::CommandFailed(command.clone(), error);
+        model.add_command_entry(JournalEntry::new(kind, Tone::Plain, text));
+        model.shared.journal.link_result(op.entry);
+    }
 }
 
 fn on_failed(model: &mut ModelMut, op: &Op, error: &ErrorReport, steps: Vec<ExactStep>) {

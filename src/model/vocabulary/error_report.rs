@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeName;
 
+/// Recordings hold only this message, because the released versions can't read [`ErrorKind::Cancelled`].
+const CANCELLED: &str = "cancelled by a reset";
+
 /// How far an attempt got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ErrorKind {
@@ -17,6 +20,8 @@ pub enum ErrorKind {
     ConnectionLost,
     /// The server answered with an error that has this SQLSTATE.
     Server(String),
+    /// A reset has cancelled the action.
+    Cancelled,
     Other,
 }
 
@@ -29,6 +34,14 @@ pub struct ErrorReport {
 }
 
 impl ErrorReport {
+    /// The result of an action that was still running when the lab was reset.
+    pub fn cancelled() -> Self {
+        Self {
+            kind: ErrorKind::Cancelled,
+            message: CANCELLED.to_owned(),
+        }
+    }
+
     pub fn sqlstate(&self) -> Option<&str> {
         if let ErrorKind::Server(sqlstate) = &self.kind {
             Some(sqlstate)
@@ -101,6 +114,7 @@ fn kind_of_released_message(message: &str) -> ErrorKind {
         _ if message.starts_with("no answer") => ErrorKind::Timeout,
         _ if message.starts_with("can't connect") => ErrorKind::Connect,
         _ if message.starts_with("the connection ended") => ErrorKind::ConnectionLost,
+        _ if message == CANCELLED => ErrorKind::Cancelled,
         _ => ErrorKind::Other,
     }
 }
@@ -121,6 +135,7 @@ mod tests {
             ("no answer within 600 ms", ErrorKind::Timeout),
             ("can't connect to 127.0.0.1:53300: refused", ErrorKind::Connect),
             ("the connection ended: reset", ErrorKind::ConnectionLost),
+            ("cancelled by a reset", ErrorKind::Cancelled),
             ("s1 is not promoted", ErrorKind::Other),
         ] {
             let report: ErrorReport = from_value(json!(message)).unwrap();

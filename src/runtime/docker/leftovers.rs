@@ -102,6 +102,19 @@ pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     }
 }
 
+/// Removes the containers of one lab's nodes.
+pub(super) async fn remove_nodes(docker: &Docker, lab_id: &str) -> Result<()> {
+    let is_node = |labels: &Labels| {
+        labels::non_empty_value(labels, labels::LAB) == Some(lab_id)
+            && labels::non_empty_value(labels, labels::NODE).is_some()
+    };
+
+    let containers = list_labelled_containers(docker, &labels::lab_label_selector(lab_id)).await?;
+    let nodes = containers.iter().filter(|container| is_node(&container.labels));
+    let removals = nodes.map(|node| remove_container(docker, &node.id, is_node));
+    join_all(removals).await.into_iter().collect()
+}
+
 /// Removes all containers, networks and volumes of one lab.
 pub(super) async fn remove_lab(docker: &Docker, lab_id: &str) -> Result<()> {
     let is_of_lab = |labels: &Labels| labels::non_empty_value(labels, labels::LAB) == Some(lab_id);

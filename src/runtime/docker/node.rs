@@ -77,7 +77,7 @@ impl DockerRuntime {
     ) -> Result<String> {
         let docker = &self.engine.docker;
         let name = format!("replab-{}-{node}", self.owner.lab);
-        let request = || spawn_create_container(&self.engine, &self.tasks, &name, body.clone());
+        let request = || spawn_create_container(&self.engine, &self.node_creations, &name, body.clone());
         let is_own = |labels: &labels::Labels| {
             labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str())
                 && labels::non_empty_value(labels, labels::NODE) == Some(node.as_str())

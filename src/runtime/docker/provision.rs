@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use replab_model::NodeName;
 use replab_model::cluster::nodes::sample::NodeState;
+use tokio_util::task::TaskTracker;
 
 use super::archive::{self, TarArchive};
 use super::container::Container;
@@ -140,6 +141,12 @@ impl Provision for DockerRuntime {
         removed
     }
 
+    async fn destroy_nodes(&self) -> Result<()> {
+        wait_for_requests(&self.node_creations).await;
+        self.nodes.clear();
+        leftovers::remove_nodes(&self.engine.docker, &self.owner.lab).await
+    }
+
     async fn empty_store(&self) -> Result<()> {
         self.recreate_store().await
     }
@@ -148,19 +155,23 @@ impl Provision for DockerRuntime {
         // From now on no new relay container is created.
         *lock_ignoring_poison(&self.relay_container) = None;
 
-        // The engine may still be creating something for a cancelled call: it must exist before it can be removed.
-        self.tasks.close();
-        if tokio::time::timeout(TASKS_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the engine is still creating a resource; replab clean removes it");
-        }
-
-        self.tasks.reopen();
+        wait_for_requests(&self.tasks).await;
+        wait_for_requests(&self.node_creations).await;
         self.nodes.clear();
         *lock_ignoring_poison(&self.early_network) = None;
         leftovers::remove_lab(&self.engine.docker, &self.owner.lab).await?;
         *lock_ignoring_poison(&self.prepared) = None;
         Ok(())
     }
+}
+
+/// The engine may still be creating something for a cancelled call: it must exist before it can be removed.
+async fn wait_for_requests(tasks: &TaskTracker) {
+    tasks.close();
+    if tokio::time::timeout(TASKS_TIMEOUT, tasks.wait()).await.is_err() {
+        tracing::warn!("the engine is still creating a resource; replab clean removes it");
+    }
+    tasks.reopen();
 }
 
 impl DockerRuntime {

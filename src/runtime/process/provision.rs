@@ -65,6 +65,12 @@ impl Provision for ProcessRuntime {
         Ok(())
     }
 
+    async fn destroy_nodes(&self) -> Result<()> {
+        let names: Vec<NodeName> = lock_ignoring_poison(&self.nodes).keys().cloned().collect();
+        let removals = names.iter().map(|name| self.destroy(name));
+        join_all(removals).await.into_iter().collect()
+    }
+
     async fn empty_store(&self) -> Result<()> {
         let what = "empty the lab's store";
         let lab = self.lab.clone();
