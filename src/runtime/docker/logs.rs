@@ -1,14 +1,14 @@
 //! Follows the output of containers. The server's log is reported in batches, thinned if there are too many lines. The
 //! lines of `node.sh` go to the node's supervisor.
 
-use std::cmp::Ordering;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
-use jiff::Timestamp;
 use replab_model::NodeName;
 use replab_model::cluster::nodes::sample::LogLine;
 use tokio::sync::Notify;
@@ -24,6 +24,8 @@ use crate::{RuntimeEvent, log_line};
 const BATCH_TIME: Duration = Duration::from_millis(100);
 /// Further lines of a batch are only counted.
 const BATCH_LINES: usize = 200;
+/// A reopened stream begins this many lines before the end of the log. A server writes far fewer while that happens.
+const TAIL_LINES: usize = 500;
 
 /// Follows the log of one container, as long as this value exists.
 #[derive(Debug)]
@@ -37,11 +39,11 @@ impl LogFollower {
         let started = Arc::new(Notify::new());
         let starts = Arc::clone(&started);
         let task = tokio::spawn(async move {
-            let mut cursors = Cursors::default();
+            let mut cursor = LogCursor::default();
             // The stream of lines ends when the container stops, and a new one opens at each start.
             loop {
                 starts.notified().await;
-                forward_container_log(&container, &node, &supervisor, &events, &mut cursors).await;
+                forward_container_log(&container, &node, &supervisor, &events, &mut cursor).await;
             }
         });
 
@@ -57,53 +59,42 @@ impl LogFollower {
     }
 }
 
-/// Recognises lines that were read before. The engine's `since` has whole seconds only, so the last lines come again;
-/// several lines may have the same timestamp, which some engines report in whole seconds too.
+/// Recognises the lines that a reopened stream repeats. It never compares times, because the clock of an engine in a
+/// virtual machine can step back.
 #[derive(Debug, Default)]
 struct LogCursor {
-    stamp: Timestamp,
-    /// Number of lines read with the timestamp `stamp`.
-    lines: usize,
-    /// How many of them the current stream has repeated.
-    repeated: usize,
+    /// The hashes of the latest lines, including their timestamps.
+    latest: VecDeque<u64>,
+    /// How often the current stream may still repeat each of them. Some engines report whole seconds, so lines can be
+    /// identical.
+    repeats_left: HashMap<u64, usize>,
 }
 
 impl LogCursor {
-    /// The text after the engine's timestamp; None if the line was read before. A line without a timestamp is new.
-    fn unseen_text<'a>(&mut self, timestamped_line: &'a str) -> Option<&'a str> {
-        let (stamp, text) = timestamped_line
-            .split_once(' ')
-            .unwrap_or((timestamped_line.trim_end(), ""));
-        let is_seen = stamp.parse().is_ok_and(|stamp| !self.advance_if_unseen(stamp));
-        (!is_seen).then_some(text)
+    fn begin_stream(&mut self) {
+        self.repeats_left.clear();
+        for hash in &self.latest {
+            *self.repeats_left.entry(*hash).or_default() += 1;
+        }
     }
 
-    /// Records a line's timestamp; false if the line was read before.
-    fn advance_if_unseen(&mut self, stamp: Timestamp) -> bool {
-        match stamp.cmp(&self.stamp) {
-            Ordering::Less => return false,
-            Ordering::Equal if self.repeated < self.lines => {
-                self.repeated += 1;
-                return false;
-            }
-            Ordering::Equal => {}
-            Ordering::Greater => {
-                self.stamp = stamp;
-                self.lines = 0;
-            }
+    /// The text after the engine's timestamp; None if the line was read before.
+    fn unseen_text<'a>(&mut self, timestamped_line: &'a str) -> Option<&'a str> {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(timestamped_line.as_bytes());
+        let hash = hasher.finish();
+        if let Some(left @ 1..) = self.repeats_left.get_mut(&hash) {
+            *left -= 1;
+            return None;
         }
 
-        self.lines += 1;
-        self.repeated = self.lines;
-        true
+        self.latest.push_back(hash);
+        // The margin is for long lines, which arrive in several parts.
+        if self.latest.len() > 2 * TAIL_LINES {
+            self.latest.pop_front();
+        }
+        Some(timestamped_line.split_once(' ').map_or("", |(_, text)| text))
     }
-}
-
-/// The engine stamps the two streams separately, so the timestamps of one may be older than those of the other.
-#[derive(Debug, Default)]
-struct Cursors {
-    stdout: LogCursor,
-    stderr: LogCursor,
 }
 
 /// Passes on the container's output until it stops.
@@ -112,17 +103,15 @@ async fn forward_container_log(
     node: &NodeName,
     supervisor: &Supervisor,
     events: &EventSender,
-    cursors: &mut Cursors,
+    cursor: &mut LogCursor,
 ) {
-    cursors.stdout.repeated = 0;
-    cursors.stderr.repeated = 0;
-    let since = cursors.stdout.stamp.max(cursors.stderr.stamp).as_second() - 1;
+    cursor.begin_stream();
     let options = LogsOptionsBuilder::new()
         .follow(true)
         .stdout(true)
         .stderr(true)
         .timestamps(true)
-        .since(i32::try_from(since.max(0)).unwrap_or(0))
+        .tail(&TAIL_LINES.to_string())
         .build();
     let mut parts = Box::pin(container.docker.logs(&container.id, Some(options)));
     let mut batch = LogBatch::default();
@@ -134,13 +123,13 @@ async fn forward_container_log(
         };
         match part {
             Ok(Some(Ok(LogOutput::StdOut { message }))) => {
-                if let Some(line) = cursors.stdout.unseen_text(&String::from_utf8_lossy(&message)) {
+                if let Some(line) = cursor.unseen_text(&String::from_utf8_lossy(&message)) {
                     // A server's last lines say why it has ended.
                     batch.flush_as_event(node, events).await;
                     supervisor.on_line(line).await;
                 }
             }
-            Ok(Some(Ok(part))) => batch.add_if_unseen(&mut cursors.stderr, &String::from_utf8_lossy(part.as_ref())),
+            Ok(Some(Ok(part))) => batch.add_if_unseen(cursor, &String::from_utf8_lossy(part.as_ref())),
             Ok(_) => return batch.flush_as_event(node, events).await,
             Err(_due) => batch.flush_as_event(node, events).await,
         }
@@ -197,7 +186,7 @@ mod tests {
         let mut cursor = LogCursor::default();
         batch.add_if_unseen(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
         batch.take_lines();
-        cursor.repeated = 0;
+        cursor.begin_stream();
         batch.add_if_unseen(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
         assert!(batch.take_lines().is_empty());
         for n in 0..(BATCH_LINES + 3) {
@@ -219,17 +208,33 @@ mod tests {
         let add = |batch: &mut LogBatch, cursor: &mut LogCursor, second: u32, text: &str| {
             batch.add_if_unseen(cursor, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
         };
+        add(&mut batch, &mut cursor, 0, "old");
         for text in ["a", "b", "b"] {
             add(&mut batch, &mut cursor, 1, text);
         }
 
-        assert_eq!(texts(&mut batch), ["a", "b", "b"]);
+        assert_eq!(texts(&mut batch), ["old", "a", "b", "b"]);
         // The stream restarts: earlier lines are repeated, followed by a new one with the same timestamp.
-        cursor.repeated = 0;
+        cursor.begin_stream();
         for (second, text) in [(0, "old"), (1, "a"), (1, "b"), (1, "b"), (1, "c"), (2, "d"), (2, "d")] {
             add(&mut batch, &mut cursor, second, text);
         }
 
         assert_eq!(texts(&mut batch), ["c", "d", "d"]);
+    }
+
+    #[test]
+    fn each_line_is_read_once_although_the_clock_steps_back() {
+        let log: Vec<String> = (0..3_000)
+            .map(|n| format!("2026-11-23T14:00:00.{:09}Z {n}", 3_000 - n))
+            .collect();
+        let mut cursor = LogCursor::default();
+        let mut read = Vec::new();
+        for stream in [0..3, 0..2_000, 2_010 - TAIL_LINES..3_000] {
+            cursor.begin_stream();
+            read.extend(log[stream].iter().filter_map(|line| cursor.unseen_text(line)));
+        }
+
+        assert_eq!(read, (0..3_000).map(|n| n.to_string()).collect::<Vec<_>>());
     }
 }
