@@ -52,6 +52,7 @@ mod shell;
 mod ssh;
 mod store;
 mod supervisor;
+mod system;
 mod table;
 mod template;
 mod text;

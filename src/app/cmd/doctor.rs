@@ -211,10 +211,7 @@ async fn run_image_checks(required: &Requirements<'_>, engine: &Engine, probes: 
         Ok(Some(image)) => image,
         Ok(None) => {
             let choice = required.image_choice();
-            let build =
-                docker::build_command_if_possible(&choice).map_or(String::new(), |command| format!(", or {command}"));
-            let name = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
-            let fix = Some(format!("docker pull {name}{build}"));
+            let fix = Some(how_to_get_image(&choice));
             return vec![DoctorCheck::failed(
                 "image",
                 format!("none for PostgreSQL {}", choice.major),
@@ -227,6 +224,15 @@ async fn run_image_checks(required: &Requirements<'_>, engine: &Engine, probes: 
     let connectivity = run_connectivity_checks(required.common, engine, &image, probes).await;
     let found = DoctorCheck::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
     [found].into_iter().chain(connectivity).collect()
+}
+
+/// The commands that work on this machine.
+fn how_to_get_image(choice: &docker::ImageChoice) -> String {
+    let pull = format!("docker pull {}", choice.registry_image_name());
+    match docker::build_command_if_possible(choice) {
+        Some(build) => format!("{pull}, or {build}"),
+        None => pull,
+    }
 }
 
 /// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
@@ -377,8 +383,7 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
 }
 
 fn describe_missing_image(required: &Requirements<'_>) -> String {
-    let choice = required.image_choice();
-    let image = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
+    let image = required.image_choice().registry_image_name();
     format!("Nodes run in Docker. The first lab will download {image}.")
 }
 
@@ -443,7 +448,8 @@ pub async fn list_images(common: &GlobalOptions) -> Result<u8> {
     if common.json {
         print_json(&rows)?;
     } else if rows.is_empty() {
-        print("no PostgreSQL image is here; replab image build --postgres 18 builds one\n")?;
+        let how = how_to_get_image(&docker::ImageChoice::default());
+        print(&format!("no PostgreSQL image is here; to get one, run {how}\n"))?;
     } else {
         let text: String = rows.iter().map(|(major, name)| format!("{major}  {name}\n")).collect();
         print(&text)?;

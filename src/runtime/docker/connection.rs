@@ -9,9 +9,10 @@ use bollard::query_parameters::CreateContainerOptionsBuilder;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use tokio::sync::OnceCell;
 
-use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, error_with_hint};
+use super::failure::{Cause as _, ErrorContext as _, error_with_hint};
 use super::host::{self, DEFAULT_SOCKET, EngineHost};
 use super::ssh::SshForward;
+use super::system::System;
 use super::{network, podman};
 use crate::{Result, RuntimeError};
 
@@ -194,7 +195,7 @@ async fn negotiate_version(host: &EngineHost, socket: &Path) -> Result<Docker> {
         CONNECT_TIMEOUT
     };
     let restart_hint = match host {
-        EngineHost::Socket(_) => RESTART_HINT,
+        EngineHost::Socket(_) => System::current().how_to_restart(),
         EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine is listening there",
     };
 
@@ -330,7 +331,6 @@ pub(super) async fn podman_version(docker: &Docker) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::super::confine;
-    use super::super::failure::START_HINT;
     use super::super::scripted::ScriptedEngine;
     use super::*;
 
@@ -412,8 +412,7 @@ mod tests {
         let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock"))
             .await
             .expect_err("no engine");
-        let install = crate::install::docker_install_command();
         let hint = err.hint.expect("a hint");
-        assert!(hint.ends_with(install.as_deref().unwrap_or(START_HINT)), "{hint}");
+        assert!(hint.ends_with(&System::current().how_to_get_socket()), "{hint}");
     }
 }

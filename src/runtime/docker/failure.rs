@@ -9,29 +9,9 @@ use bollard::errors::Error;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::task::JoinError;
 
+use super::system::System;
 use super::text::escape_control_chars;
-use crate::{RuntimeError, install};
-
-pub(super) const START_HINT: &str = if cfg!(target_os = "macos") {
-    "start your Docker application"
-} else {
-    "start it: sudo systemctl start docker (or your Docker application)"
-};
-
-pub(super) const RESTART_HINT: &str = if cfg!(target_os = "macos") {
-    "restart your Docker application"
-} else {
-    "restart it: sudo systemctl restart docker"
-};
-
-/// Docker 20.10 may lose count of a network's endpoints when containers come and go at the same moment. Then it
-/// refuses to remove the network permanently, though `docker network inspect` shows no endpoints.
-const ENDPOINTS_HINT: &str = if cfg!(target_os = "macos") {
-    "if no container is in that network (docker network inspect), restart your Docker application, then run replab clean"
-} else {
-    "if no container is in that network (docker network inspect), the engine has lost count, as 20.10 \
-    sometimes does: only a restart of the engine helps (sudo systemctl restart docker), then run replab clean"
-};
+use crate::RuntimeError;
 
 pub(super) const PORT_HINT: &str =
     "stop the program that is listening on that port, or destroy this node and add it again";
@@ -69,8 +49,7 @@ impl Cause for Error {
     fn to_runtime_error(&self, what: &str) -> RuntimeError {
         let why = engine_error_message(self);
         let hint = if let Self::SocketNotFoundError(_) = self {
-            let install = install::docker_install_command().map(|command| format!("install it: {command}"));
-            install.or_else(|| Some(START_HINT.to_owned()))
+            Some(System::current().how_to_get_socket())
         } else {
             hint_for_error(&why)
         };
@@ -115,12 +94,17 @@ fn connection_error(err: &Error) -> String {
 /// The next step for the user, if the error's text is a known one. Only hints may depend on such texts, because each
 /// engine has its own.
 fn hint_for_error(error_text: &str) -> Option<String> {
+    let system = System::current();
+    // Docker 20.10 may lose count of a network's endpoints when containers come and go at the same moment. Then it
+    // refuses to remove the network permanently, though `docker network inspect` shows no endpoints.
+    let endpoints_hint = format!(
+        "if no container is in that network (docker network inspect), only a restart of the engine helps; {}, then \
+         run replab clean",
+        system.how_to_restart()
+    );
     let table = [
-        (
-            "Permission denied",
-            "give your user access to the engine: sudo usermod -aG docker $USER, then log in again",
-        ),
-        ("Connection refused", START_HINT),
+        ("Permission denied", system.how_to_get_access()),
+        ("Connection refused", system.how_to_start()),
         ("address already in use", PORT_HINT),
         ("port is already allocated", PORT_HINT),
         (
@@ -131,7 +115,7 @@ fn hint_for_error(error_text: &str) -> Option<String> {
             "is already in use by container",
             "remove what an earlier lab left behind: replab clean",
         ),
-        ("has active endpoints", ENDPOINTS_HINT),
+        ("has active endpoints", &endpoints_hint),
     ];
 
     table

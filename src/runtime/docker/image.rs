@@ -42,7 +42,8 @@ impl ImageChoice {
         names
     }
 
-    pub(super) fn registry_image_name(&self) -> String {
+    /// The image that a pull asks for.
+    pub fn registry_image_name(&self) -> String {
         self.explicit
             .clone()
             .unwrap_or_else(|| format!("postgres:{}", self.major))

@@ -14,12 +14,15 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use replab_relay::{ListenAddress, Subnet};
 use tokio_util::task::TaskTracker;
 
+use super::connection::podman_version;
 use super::failure::{Cause as _, ErrorContext as _, error_with_hint, is_refusal, none_if_not_found, runtime_error};
 use super::labels;
 use crate::{Owner, Result};
 
 /// How many subnets are tried if the engine has none left of its own.
 const SUBNET_TRIES: usize = 16;
+pub(super) const ALLOW_DOCKER_BRIDGES: &str = "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT";
+const ALLOW_PODMAN_BRIDGES: &str = "sudo iptables -I INPUT -i podman+ -p tcp -j ACCEPT";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LabNetwork {
@@ -28,9 +31,21 @@ pub(super) struct LabNetwork {
     pub(super) gateway: Option<(IpAddr, Subnet)>,
     /// Whether its bridge is on this host: then both sides can connect to each other unless a firewall blocks them.
     pub(super) shared: bool,
+    /// Podman creates a bridge only with the network's first container, so it may be on this host without `shared`.
+    pub(super) is_podman: bool,
 }
 
 impl LabNetwork {
+    /// The command that lets containers through this host's firewall until the next boot. None if the bridge is
+    /// elsewhere, as in a virtual machine: no rule for it would help then.
+    pub(super) fn firewall_allow_command(&self) -> Option<&'static str> {
+        if self.shared {
+            return Some(ALLOW_DOCKER_BRIDGES);
+        }
+        let (gateway, _) = self.gateway?;
+        (self.is_podman && is_own_address(gateway)).then_some(ALLOW_PODMAN_BRIDGES)
+    }
+
     /// A listen address at the network's gateway, for its containers and this host, and the gateway's address as text.
     pub(super) fn gateway_listen_address(&self) -> Option<(ListenAddress, String)> {
         let (gateway, subnet) = self.gateway?;
@@ -77,10 +92,12 @@ async fn find_or_create_network(docker: Docker, owner: Owner) -> Result<LabNetwo
     };
 
     let found = docker.inspect_network(&id, None).await.failed(&what)?;
+    let shared = is_on_this_host(&found);
     Ok(LabNetwork {
         id,
         gateway: gateway_and_subnet(&found),
-        shared: is_on_this_host(&found),
+        shared,
+        is_podman: !shared && podman_version(&docker).await.is_some(),
     })
 }
 
@@ -251,6 +268,24 @@ mod tests {
             .await
             .unwrap_err();
         assert!(why.why.contains("nie ma wolnych") && why.hint.is_some(), "{why}");
+    }
+
+    #[test]
+    fn firewall_advice_needs_a_bridge_on_this_host() {
+        for (shared, is_podman, gateway, command) in [
+            (true, false, "127.0.0.1", Some(ALLOW_DOCKER_BRIDGES)),
+            (false, true, "127.0.0.1", Some(ALLOW_PODMAN_BRIDGES)),
+            (false, true, "203.0.113.1", None),
+            (false, false, "127.0.0.1", None),
+        ] {
+            let network = LabNetwork {
+                id: "n".into(),
+                gateway: Some((gateway.parse().unwrap(), "0.0.0.0/0".parse().unwrap())),
+                shared,
+                is_podman,
+            };
+            assert_eq!(network.firewall_allow_command(), command, "{network:?}");
+        }
     }
 
     #[test]

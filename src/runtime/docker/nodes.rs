@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use super::confine::PORT;
 use super::failure::runtime_error;
+use super::network::ALLOW_DOCKER_BRIDGES;
 use super::relay_container::{self, SidecarScope};
-use super::{DockerRuntime, archive, reachability};
+use super::{DockerRuntime, archive};
 use crate::{NodePath, Nodes, Result, RuntimeEvent, lock_ignoring_poison};
 
 impl Nodes for DockerRuntime {
@@ -118,9 +119,10 @@ impl Nodes for DockerRuntime {
         let network = lock_ignoring_poison(&self.prepared)
             .as_ref()
             .and_then(|prepared| prepared.network.peek()?.clone().ok());
-        Some(reachability::firewall_allow_command(
-            network.is_none_or(|network| network.shared),
-        ))
+        match network {
+            Some(network) => network.firewall_allow_command(),
+            None => Some(ALLOW_DOCKER_BRIDGES),
+        }
     }
 
     fn server_side_path(&self, _node: &NodeName, node_path: &NodePath) -> String {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::confine::{self, TCP_PORT};
 use super::container::Container;
 use super::failure::{ErrorContext as _, error_with_hint};
-use super::network::{self, LabNetwork, is_own_address};
+use super::network::{self, LabNetwork};
 use super::{DockerRuntime, labels};
 use crate::{Result, RuntimeError};
 
@@ -131,14 +131,10 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     names.dedup();
     let mut incoming = accept_first_connection(listeners);
 
-    // Some engines give this host the gateway's address only when the network's first container starts.
-    let missing_gateway = network
-        .gateway
-        .map(|(gateway, _)| gateway)
-        .filter(|gateway| !is_own_address(*gateway));
     probe.start().await?;
     let mut deadline = Instant::now() + PROBE_TIMEOUT;
-    let network_may_be_local = shared || missing_gateway.is_some_and(is_own_address);
+    // Podman's bridge exists only while the container is running.
+    let firewall_command = network.firewall_allow_command();
 
     let port = if shared { None } else { published_port(probe).await? };
     let attempted = AtomicBool::new(false);
@@ -178,7 +174,7 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
         _ => answered.load(Ordering::Relaxed),
     };
 
-    let listen_address = route.ok_or_else(|| host_unreachable_error(network_may_be_local, shared, &names.join(", ")));
+    let listen_address = route.ok_or_else(|| host_unreachable_error(firewall_command, &names.join(", ")));
     Ok(Reachability {
         ports: ports || shared || came_through_gateway,
         listen_address,
@@ -271,15 +267,12 @@ pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
     )
 }
 
-/// The error for containers that don't reach this host. If their network may be on this host, it suspects a firewall.
-fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, tried_addresses: &str) -> RuntimeError {
+/// The error for containers that don't reach this host. If their network is on this host, it suspects a firewall.
+fn host_unreachable_error(firewall_command: Option<&str>, tried_addresses: &str) -> RuntimeError {
     let what = "link nodes through this host";
     let why = "containers can't connect to this host";
-    if network_may_be_local {
-        let hint = format!(
-            "allow it: {}; or omit --relays host, or --runtime process",
-            firewall_allow_command(bridge_is_on_host)
-        );
+    if let Some(command) = firewall_command {
+        let hint = format!("allow it: {command}; or omit --relays host, or --runtime process");
         return error_with_hint(
             what,
             format!("{why} at {tried_addresses}: a firewall is probably dropping the packets"),
@@ -292,16 +285,6 @@ fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, t
         format!("{why} (tried: {tried_addresses})"),
         "omit --relays host; or --runtime process",
     )
-}
-
-/// The command that lets containers through this host's firewall until the next boot.
-pub(super) fn firewall_allow_command(bridge_is_on_host: bool) -> &'static str {
-    if bridge_is_on_host {
-        "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT"
-    } else {
-        // Podman creates a bridge only with the network's first container.
-        "sudo iptables -I INPUT -i podman+ -p tcp -j ACCEPT"
-    }
 }
 
 #[cfg(test)]
@@ -321,6 +304,7 @@ mod tests {
                 id: "n".into(),
                 gateway,
                 shared,
+                is_podman: false,
             };
 
             for (listen_address, _) in network.candidate_routes_to_host() {

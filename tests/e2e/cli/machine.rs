@@ -21,12 +21,17 @@ fn missing_runtime_exits_4_with_a_hint() {
             &["--postgres 18", "--pg-bin", get_docker],
         ),
     ] {
-        let out = replab(&words, no_engine);
+        let out = replab(&words, |command| no_engine(command.env_remove("WSL_DISTRO_NAME")));
         assert_eq!(out.code, 4, "{words:?}: {}{}", out.out, out.err);
         for hint in hints {
             assert!(out.err.contains(hint), "{words:?}: no {hint} in {}", out.err);
         }
     }
+
+    let in_wsl = replab(&["up", "--headless", "--runtime", "docker"], |command| {
+        no_engine(command.env("WSL_DISTRO_NAME", "Ubuntu"))
+    });
+    assert!(in_wsl.err.contains("Docker Desktop"), "{}", in_wsl.err);
 }
 
 /// Runs a lab on a private disk of this size. Returns the output and the leftovers.

@@ -350,7 +350,7 @@ fn images_are_listed() {
     let host = format!("unix://{}", empty.socket().display());
     let none = replab(&["image", "list"], |command| _ = command.env("DOCKER_HOST", &host));
     assert_eq!((none.code, none.err.as_str()), (0, ""));
-    assert!(none.out.contains("replab image build --postgres 18"), "{}", none.out);
+    assert!(none.out.contains("docker pull postgres:18"), "{}", none.out);
     let none = replab(&["image", "list", "--json"], |command| {
         command.env("DOCKER_HOST", &host);
     });

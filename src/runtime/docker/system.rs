@@ -1,0 +1,77 @@
+//! Advice about the engine that depends on the user's operating system.
+
+use crate::install;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum System {
+    Linux,
+    /// The engine is usually Docker Desktop on Windows, but it may be installed in the distribution too.
+    Wsl,
+    Mac,
+}
+
+impl System {
+    pub(super) fn current() -> Self {
+        if cfg!(target_os = "macos") {
+            Self::Mac
+        } else if std::env::var_os("WSL_DISTRO_NAME").is_some() {
+            Self::Wsl
+        } else {
+            Self::Linux
+        }
+    }
+
+    pub(super) fn how_to_start(self) -> &'static str {
+        match self {
+            Self::Linux => "start it: sudo systemctl start docker (or your Docker application)",
+            Self::Wsl => {
+                "start Docker Desktop and turn on its WSL integration (for an engine inside WSL: sudo service docker start)"
+            }
+            Self::Mac => "start your Docker application (for Colima: colima start)",
+        }
+    }
+
+    pub(super) fn how_to_restart(self) -> &'static str {
+        match self {
+            Self::Linux => "restart it: sudo systemctl restart docker (or your Docker application)",
+            Self::Wsl => "restart Docker Desktop (for an engine inside WSL: sudo service docker restart)",
+            Self::Mac => "restart your Docker application (for Colima: colima restart)",
+        }
+    }
+
+    /// What to do if the engine's socket is missing. Docker Desktop removes it whenever it isn't running.
+    pub(super) fn how_to_get_socket(self) -> String {
+        match install::docker_install_command() {
+            Some(command) if self == Self::Linux => format!("install it: {command}"),
+            _ => self.how_to_start().to_owned(),
+        }
+    }
+
+    pub(super) fn how_to_get_access(self) -> &'static str {
+        match self {
+            Self::Linux | Self::Wsl => {
+                "give your user access to the engine: sudo usermod -aG docker $USER, then log in again"
+            }
+            Self::Mac => "start your Docker application from your own account",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_names_no_command_that_the_system_lacks() {
+        for (system, foreign) in [(System::Mac, ["sudo", "WSL"]), (System::Wsl, ["systemctl", "apt-get"])] {
+            let advice = [
+                system.how_to_start(),
+                system.how_to_restart(),
+                &system.how_to_get_socket(),
+                system.how_to_get_access(),
+            ]
+            .join("\n");
+            assert!(foreign.iter().all(|word| !advice.contains(word)), "{advice}");
+        }
+    }
+}
