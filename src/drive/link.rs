@@ -79,6 +79,9 @@ pub async fn open_link_to_upstream(lab: &Context, standby: &NodeName, upstream: 
     if lab.no_relay_reason().is_none() && lab.runtime.relay_dial_target(upstream).await.is_ok() {
         point_relays_at_node(lab, upstream).await?;
     }
+    if let Some(link) = find_link_between(lab, standby, upstream) {
+        link.wait_until_reachable(&lab.runtime).await?;
+    }
     Ok(from)
 }
 
@@ -95,11 +98,12 @@ pub async fn open_link_for_shell(lab: &Context, node: &NodeName, other: &NodeNam
         link.set_target(current_address(lab, other).await.unwrap_or(DialTarget::Down));
         link.relay.wait_for_faults_applied().await;
     }
+    link.wait_until_reachable(&lab.runtime).await?;
     Ok(to)
 }
 
 /// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets
-/// nothing through before [`point_relays_at_node`].
+/// nothing through before [`point_relays_at_node`], and may not be reachable yet, so the standby has to retry.
 pub async fn prepare_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     if lab.no_relay_reason().is_none() {
         match lab.runtime.relay_site_and_host().await {

@@ -4,6 +4,7 @@ pub mod activity;
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use replab_model::cluster::command::ShellCommand;
 use replab_model::cluster::messages::OpOutput;
 use replab_model::vocabulary::text::escape_each_line;
@@ -26,8 +27,10 @@ pub async fn open_shell(lab: &Context, node: &NodeName, mut spec: ShellSpec) -> 
     spec.env.push(("PGUSER".to_owned(), CONTROL_ROLE.to_owned()));
     spec.env.push(("PGDATABASE".to_owned(), DATABASE.to_owned()));
 
-    for other in lab.node_names().iter().filter(|other| *other != node) {
-        let address = link::open_link_for_shell(lab, node, other).await?;
+    let mut others = lab.node_names();
+    others.retain(|other| other != node);
+    let addresses = try_join_all(others.iter().map(|other| link::open_link_for_shell(lab, node, other))).await?;
+    for (other, address) in others.iter().zip(addresses) {
         let name = other.as_str().to_ascii_uppercase();
         spec.env.extend([
             (format!("{name}_HOST"), address.host),

@@ -89,6 +89,7 @@ impl AnyRuntime {
         async fn relay_dial_target(node: &NodeName) -> Result<DialTarget>;
         async fn direct_address(node: &NodeName) -> Result<(String, u16)>;
         async fn relay_site_and_host() -> Result<(RelaySite, String)>;
+        async fn wait_for_new_relays() -> Result<()>;
         async fn move_relays_to_sidecar(why: &str) -> Result<()>;
         async fn free_bytes() -> Option<u64>;
     }

@@ -27,6 +27,7 @@ mod connection;
 mod container;
 mod exec;
 mod failure;
+mod forwarding;
 mod free_space;
 mod host;
 mod image;

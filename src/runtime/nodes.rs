@@ -70,6 +70,11 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     /// Where relays must listen so that nodes reach them, and the host name or address that nodes use. An
     /// error (nodes can't reach this host) makes links direct.
     fn relay_site_and_host(&self) -> impl Future<Output = Result<(RelaySite, String)>> + Send;
+    /// Waits until nodes can connect to the relays that have been opened so far, but only for some seconds. Fails only
+    /// if this process can't open another port.
+    fn wait_for_new_relays(&self) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
     /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An
     /// error says why that fails.
     fn move_relays_to_sidecar(&self, why: &str) -> impl Future<Output = Result<()>> + Send {

@@ -7,7 +7,8 @@ use replab_model::cluster::network::regions::Regions;
 use replab_model::cluster::nodes::topology::RegionName;
 use replab_model::{NodeName, OpId};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
-use tokio::sync::watch;
+use replab_runtime::AnyRuntime;
+use tokio::sync::{OnceCell, watch};
 
 use crate::Result;
 
@@ -20,6 +21,8 @@ pub struct Link {
     pub relay: Relay,
     upstream: watch::Sender<Option<DialTarget>>,
     needs_tcp: bool,
+    /// Set once the lab has waited for nodes to reach the relay.
+    reachable: OnceCell<()>,
 }
 
 impl Link {
@@ -29,6 +32,7 @@ impl Link {
             relay: Relay::listen_at(site, address)?,
             upstream,
             needs_tcp: false,
+            reachable: OnceCell::new(),
         })
     }
 
@@ -44,6 +48,14 @@ impl Link {
             needs_tcp: true,
             ..Self::start(site)?
         })
+    }
+
+    /// Waits until nodes can connect to the relay. A new port may take seconds to reach an engine in a virtual machine.
+    pub async fn wait_until_reachable(&self, runtime: &AnyRuntime) -> Result<()> {
+        if self.relay.stats().opened == 0 {
+            self.reachable.get_or_try_init(|| runtime.wait_for_new_relays()).await?;
+        }
+        Ok(())
     }
 
     pub fn set_target(&self, address: DialTarget) {

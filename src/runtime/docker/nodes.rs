@@ -7,7 +7,7 @@ use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 
 use super::confine::PORT;
-use super::failure::runtime_error;
+use super::failure::{ErrorContext as _, runtime_error};
 use super::network::ALLOW_DOCKER_BRIDGES;
 use super::relay_container::{self, SidecarScope};
 use super::{DockerRuntime, archive};
@@ -92,6 +92,16 @@ impl Nodes for DockerRuntime {
             _ => self.probe_reachability(&network).await?.listen_address?,
         };
         Ok((listen_address.into(), host))
+    }
+
+    async fn wait_for_new_relays(&self) -> Result<()> {
+        let Some(helper) = self.sidecar_for_links() else {
+            return self.wait_for_host_listeners().await.failed("test a new port");
+        };
+
+        // A sidecar that is down is reported as an event.
+        helper.wait_until_changes_applied().await;
+        Ok(())
     }
 
     async fn move_relays_to_sidecar(&self, why: &str) -> Result<()> {

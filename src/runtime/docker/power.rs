@@ -132,7 +132,7 @@ impl DockerRuntime {
                 self.nodes.set_initial_files(name, files);
                 return Err(self.explain_failed_start(name, error).await);
             }
-            return self.connect_tunnel(name, &what).await;
+            return self.connect_port(name, &what).await;
         }
 
         let state = container.state().await?;
@@ -190,7 +190,7 @@ impl DockerRuntime {
         if let Err(error) = container.start().await {
             return Err(self.explain_failed_start(name, error).await);
         }
-        self.connect_tunnel(name, operation).await
+        self.connect_port(name, operation).await
     }
 
     /// Adds a hint if another program has the node's port. Engines word that error differently, so the port is tried.
@@ -208,10 +208,14 @@ impl DockerRuntime {
         }
     }
 
-    /// Directs the tunnel of a node without a port on this host to its newly started container.
-    async fn connect_tunnel(&self, name: &NodeName, operation: &str) -> Result<()> {
+    /// Returns once the node's port on this host leads to its newly started container.
+    async fn connect_port(&self, name: &NodeName, operation: &str) -> Result<()> {
         let (node, container) = self.node_and_container(name, operation)?;
-        let Some(tunnel) = node.tunnel else { return Ok(()) };
+        let Some(tunnel) = node.tunnel else {
+            self.wait_for_published_port(&container, node.port).await;
+            return Ok(());
+        };
+
         self.wait_for_relay_container().await?;
         let network = self.require_prepared(operation)?.network.await?;
         // A container that has already ended has no address, and its end is reported as an event.

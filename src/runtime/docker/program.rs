@@ -45,19 +45,22 @@ struct ImageContents {
     entrypoint: Vec<String>,
 }
 
+/// Whether there is a program that runs on the engine's machine. A Mac usually has none.
+pub(super) async fn has_relay_program(engine: &Engine, program_override: Option<&Path>) -> bool {
+    contents_for_engine(engine, program_override).await.is_ok()
+}
+
+async fn contents_for_engine(engine: &Engine, program_override: Option<&Path>) -> Result<ImageContents> {
+    let version = engine.docker.version().await.failed(OPERATION)?;
+    relay_image_contents(&version.arch.unwrap_or_default(), program_override)
+}
+
 /// Finds or builds the image of this program, or of `program_override`, and removes older images.
 pub(super) async fn find_or_build_relay_image(
     engine: &Engine,
     program_override: Option<&Path>,
 ) -> Result<RelayProgram> {
-    let arch = engine
-        .docker
-        .version()
-        .await
-        .failed(OPERATION)?
-        .arch
-        .unwrap_or_default();
-    let parts = relay_image_contents(&arch, program_override)?;
+    let parts = contents_for_engine(engine, program_override).await?;
     let machine = owner::hashed_machine_id();
     let entrypoint = parts.entrypoint.clone();
     let name = format!("{machine}-{}", hash_file_metadata(&parts).failed(OPERATION)?);

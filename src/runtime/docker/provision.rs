@@ -43,12 +43,12 @@ impl Provision for DockerRuntime {
             network: network.clone(),
         };
         let was_prepared_before = lock_ignoring_poison(&self.prepared).replace(prepared).is_some();
-        if was_prepared_before {
+        if was_prepared_before && self.sidecar_for_links().is_none() {
             *self.reachability.lock().await = None;
             // Do this now and not when a standby needs it: the probe container must not come and go while a primary
             // starts.
             let network = network.await?;
-            if !network.shared && self.sidecar_for_links().is_none() {
+            if !network.shared {
                 self.probe_reachability(&network).await?;
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bollard::models::ContainerCreateBody;
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, select_ok};
+use futures_util::future::select_ok;
 use replab_relay::ListenAddress;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -16,13 +16,14 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::confine::{self, TCP_PORT};
 use super::container::Container;
 use super::failure::{ErrorContext as _, error_with_hint};
+use super::forwarding::FORWARDING_TIMEOUT;
 use super::network::{self, LabNetwork};
 use super::{DockerRuntime, labels};
 use crate::{Result, RuntimeError};
 
 const OPERATION: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.
-const HOST: &str = "host.docker.internal";
+pub(super) const HOST: &str = "host.docker.internal";
 /// The probe is considered hung after this long. It can be slow on a busy machine.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection made just before the container ended is noticed within this time.
@@ -34,14 +35,16 @@ const PORT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A connection to a port of this host succeeds or fails long before this.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// How the container connects to this host: with a program that every image has.
-const CONNECT_COMMAND: &str = "pg_isready -q -t 1";
 /// Detects in the container whether a connection reached it. No server listens there, so its kernel answers each
 /// connection with a reset and counts that: `OutRsts`, the 14th number of `Tcp:` in /proc/net/snmp (proc_net(5)). The
 /// container's own tries cause no resets. They come first: meanwhile this host learns which port to connect to. Whether
 /// a connection succeeds on this host would prove less: some engines forward ports with a program, others with the
 /// firewall, and another program may have the port.
 const WATCH: &str = include_str!("watch_resets.sh");
+/// `WATCH` checks `$turns` times, with this pause.
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// How long it watches if ports aren't expected to be late.
+const WATCH_TIME: Duration = Duration::from_millis(1_200);
 /// Exit codes of `WATCH`: a connection came, or none did. Any other code: unknown.
 const EXIT_REACHED: i64 = 10;
 const EXIT_NOT_REACHED: i64 = 11;
@@ -52,6 +55,19 @@ pub(super) struct Reachability {
     pub(super) ports: bool,
     /// Where relays must listen, and the name of this host in containers; an error says why containers don't reach it.
     pub(super) listen_address: Result<(ListenAddress, String)>,
+}
+
+impl Reachability {
+    /// Where relays must listen, if containers reach this host only through the engine's forwarder.
+    pub(super) fn forwarded_listen_address(&self) -> Option<ListenAddress> {
+        let (listen_address, name) = self.listen_address.as_ref().ok()?;
+        (name == HOST).then_some(*listen_address)
+    }
+}
+
+/// How a container connects to this host: with a program that every image has.
+pub(super) fn connect_command(host: &str, port: u16) -> String {
+    format!("pg_isready -q -t 1 -h {host} -p {port}")
 }
 
 /// A listening socket, its listen address, and the host name by which containers reach it.
@@ -66,8 +82,14 @@ impl DockerRuntime {
             return Ok(known.clone());
         }
 
-        let (probe, listeners) = self.create_probe(network).await?;
-        let found = run_probe(&probe, network, listeners).await;
+        // If the sidecar can be used instead, a late port isn't worth waiting for.
+        let patience = if network.shared || self.can_use_sidecar().await {
+            Duration::ZERO
+        } else {
+            FORWARDING_TIMEOUT
+        };
+        let (probe, listeners) = self.create_probe(network, patience).await?;
+        let found = repeat_probe(&probe, network, &listeners, patience).await;
 
         // Remove it while nodes are being created.
         let removal = self.tasks.spawn(async move {
@@ -90,18 +112,18 @@ impl DockerRuntime {
         }
     }
 
-    /// Opens the listeners and creates a container that connects to each of them.
-    async fn create_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<ProbeListener>)> {
+    /// Opens the listeners and creates a container that connects to each of them. `patience` is how late its own port
+    /// may be forwarded.
+    async fn create_probe(&self, network: &LabNetwork, patience: Duration) -> Result<(Container, Vec<ProbeListener>)> {
         let mut listeners = Vec::new();
-        let mut script = String::new();
+        let turns = (WATCH_TIME + patience).as_millis() / WATCH_INTERVAL.as_millis();
+        let mut script = format!("turns={turns}\n");
         for (listen_address, name) in network.candidate_routes_to_host() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on
             // another host, no connection comes.
             if let Ok(listener) = listen_address.bound_socket().and_then(|socket| socket.listen(16)) {
-                script += &format!(
-                    "{CONNECT_COMMAND} -h {name} -p {} &\n",
-                    listener.local_addr().failed(OPERATION)?.port()
-                );
+                let port = listener.local_addr().failed(OPERATION)?.port();
+                script += &format!("{} &\n", connect_command(&name, port));
                 listeners.push((listener, listen_address, name));
             }
         }
@@ -123,16 +145,38 @@ impl DockerRuntime {
     }
 }
 
+/// The container tries each listener only once, so it runs again until they have had `patience` to be forwarded.
+async fn repeat_probe(
+    probe: &Container,
+    network: &LabNetwork,
+    listeners: &[ProbeListener],
+    patience: Duration,
+) -> Result<Reachability> {
+    let deadline = Instant::now() + patience;
+    loop {
+        let is_last = Instant::now() >= deadline;
+        let found = run_probe(probe, network, listeners, patience).await?;
+        if is_last || found.listen_address.is_ok() || !found.ports {
+            return Ok(found);
+        }
+    }
+}
+
 /// Starts the container and waits for the result in both directions. If only the route to this host is
 /// unknown, the first connection ends the wait; else the end of the container's tries does.
-async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<ProbeListener>) -> Result<Reachability> {
+async fn run_probe(
+    probe: &Container,
+    network: &LabNetwork,
+    listeners: &[ProbeListener],
+    patience: Duration,
+) -> Result<Reachability> {
     let shared = network.shared;
     let mut names: Vec<String> = listeners.iter().map(|(_, _, name)| name.clone()).collect();
     names.dedup();
-    let mut incoming = accept_first_connection(listeners);
+    let mut incoming = pin!(accept_first_connection(listeners));
 
     probe.start().await?;
-    let mut deadline = Instant::now() + PROBE_TIMEOUT;
+    let mut deadline = Instant::now() + PROBE_TIMEOUT + patience;
     // Podman's bridge exists only while the container is running.
     let firewall_command = network.firewall_allow_command();
 
@@ -145,17 +189,17 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     let mut route = None;
     let code = loop {
         tokio::select! {
-                    biased;
-        accepted = &mut incoming, if route.is_none() => {
-        route = Some(accepted);
-                        if shared {
-                            break None;
-                        }
-        deadline = deadline.min(Instant::now() + PORT_TIMEOUT);
-                    }
-        code = timeout_at(deadline, stopped.as_mut()) => break code.ok().and_then(Result::ok),
-                    never = &mut attempts => match never {},
+            biased;
+            accepted = &mut incoming, if route.is_none() => {
+                route = Some(accepted);
+                if shared {
+                    break None;
                 }
+                deadline = deadline.min(Instant::now() + PORT_TIMEOUT + patience);
+            }
+            code = timeout_at(deadline, stopped.as_mut()) => break code.ok().and_then(Result::ok),
+            never = &mut attempts => match never {},
+        }
     };
     if route.is_none() {
         route = timeout(GRACE_PERIOD, incoming).await.ok();
@@ -193,28 +237,26 @@ async fn published_port(probe: &Container) -> Result<Option<u16>> {
 }
 
 /// Waits until a container connects to any of these listeners. Returns that listener's listen address and host name.
-fn accept_first_connection(
-    listeners: Vec<ProbeListener>,
-) -> BoxFuture<'static, std::io::Result<(ListenAddress, String)>> {
-    let accept = |(listener, listen_address, name): ProbeListener| {
-        async move {
-            loop {
-                let (peer, _) = listener.accept().await?;
-                // A connection from another machine proves nothing.
-                if listen_address.accepts(&peer) {
-                    return Ok((listen_address.with_local_addr_of(&peer), name));
-                }
-            }
-        }
-        .boxed()
-    };
+async fn accept_first_connection(listeners: &[ProbeListener]) -> std::io::Result<(ListenAddress, String)> {
     if listeners.is_empty() {
-        return std::future::pending().boxed();
+        return std::future::pending().await;
     }
 
-    select_ok(listeners.into_iter().map(accept))
-        .map(|accepted| accepted.map(|(route, _)| route))
-        .boxed()
+    let accepts = listeners.iter().map(|listener| accept_container(listener).boxed());
+    let (route, _) = select_ok(accepts).await?;
+    Ok(route)
+}
+
+async fn accept_container(
+    (listener, listen_address, name): &ProbeListener,
+) -> std::io::Result<(ListenAddress, String)> {
+    loop {
+        let (peer, _) = listener.accept().await?;
+        // A connection from another machine proves nothing.
+        if listen_address.accepts(&peer) {
+            return Ok((listen_address.with_local_addr_of(&peer), name.clone()));
+        }
+    }
 }
 
 /// Connects to a port on 127.0.0.1 repeatedly. Records whether it has tried, and whether a connection succeeded.

@@ -1,4 +1,4 @@
-//! Decides where the lab's relays run: in this process if nodes reach it, else in a container on their
+//! Decides where the lab's relays run: in this process if nodes reach it directly, else in a container on their
 //! network. All links of a lab use the same mode.
 
 use std::path::PathBuf;
@@ -9,12 +9,14 @@ use super::failure::{error_with_hint, runtime_error};
 use super::network::{self, PendingNetwork};
 use super::relay_container::{RelayContainer, SidecarScope};
 use super::{DockerRuntime, program, reachability};
-use crate::{Result, lock_ignoring_poison};
+use crate::{Nodes as _, Result, lock_ignoring_poison};
 
 /// A reason to use the sidecar, found by the connectivity probe.
 pub const NO_PORTS: &str = "this host can't reach container ports";
 /// See [`NO_PORTS`].
 pub const NO_ROUTE: &str = "containers can't reach this host";
+/// See [`NO_PORTS`].
+const FORWARDED_ROUTE: &str = "containers can't reach this host directly";
 
 /// Where relays may run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,11 +73,24 @@ impl DockerRuntime {
             return Err(reachability::ports_unreachable_error(&self.engine.address()));
         }
 
+        // WSL 2 forwards new listeners late, and holds back small packets, which adds 40 ms to a synchronous commit.
+        let prefers_sidecar = cfg!(target_os = "linux") && found.forwarded_listen_address().is_some();
+        if prefers_sidecar && self.can_use_sidecar().await {
+            if let Err(error) = self.move_relays_to_sidecar(FORWARDED_ROUTE).await {
+                tracing::warn!(%error, "the relays stay on this host");
+            }
+            return Ok(());
+        }
+
         match found.listen_address {
             Err(_) if may_use_sidecar => self.use_relay_container(SidecarScope::All, NO_ROUTE).await,
             Err(err) if needs_link_faults => Err(err),
             _ => Ok(()),
         }
+    }
+
+    pub(super) async fn can_use_sidecar(&self) -> bool {
+        self.relays != RelayMode::Host && program::has_relay_program(&self.engine, self.program.as_deref()).await
     }
 
     /// The reason to use the sidecar without probing, if any.
@@ -126,7 +141,11 @@ impl DockerRuntime {
             ));
         }
 
-        program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
+        if let Err(mut error) = program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await {
+            error.what = format!("{} (needed because {why})", error.what);
+            return Err(error);
+        }
+        self.wait_for_probe_removal().await;
         let network = self.network();
 
         let mut relay_container = lock_ignoring_poison(&self.relay_container);

@@ -1,6 +1,6 @@
 code=9 turn=0
 wait
-while [ $turn -lt 24 ] && [ $code != 10 ]; do
+while [ $turn -lt "$turns" ] && [ $code != 10 ]; do
     while read -r of _ _ _ _ _ _ _ _ _ _ _ _ _ resets _; do
         case $of in Tcp:) sent=$resets ;; esac
     done </proc/net/snmp

@@ -26,7 +26,7 @@ fn watch_script_detects_refused_connections() {
         return;
     }
 
-    let watch = |command: &str| exit_code(&format!("ip link set lo up && {{ {command} & }}\n{WATCH}"));
+    let watch = |command: &str| exit_code(&format!("ip link set lo up && {{ {command} & }}\nturns=24\n{WATCH}"));
     let connect = "bash -c ': </dev/tcp/127.0.0.1/5432'";
     assert_eq!(watch(connect), REACHED);
 
