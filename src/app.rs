@@ -17,6 +17,7 @@ use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
 use replab_drive::Context;
+use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
 use replab_model::{LabStage, POSTGRES};
@@ -371,6 +372,7 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
 /// Finds a runtime, opens the lab there, and shows it until it ends.
 async fn find_runtime_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     spec.topology.settings.extend(common.settings.iter().cloned());
+    spec.needs.has_screen = !mode.headless;
     setup::validate_settings(&spec.topology)?;
     if mode.keep && spec.topology.patroni.is_some() {
         return Err(UsageError(format!("{CANNOT_BE_KEPT}; omit --keep")).into());
@@ -402,11 +404,15 @@ async fn find_runtime_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mod
         let lesson = spec.script.as_ref().map(|script| script.name.as_str());
         let (runtime, info) = found.map_err(|why| setup::offer_recording(why, lesson))?;
 
+        let notice = match info.notice {
+            Some(text) => Some((Tone::Plain, text.to_owned())),
+            None => notice.map(|text| (Tone::Warn, text)),
+        };
         let launch = Launch {
             common,
             mode,
             spec,
-            notice: info.notice.clone().or(notice),
+            notice,
             info,
             shutdown,
         };
@@ -430,8 +436,8 @@ struct Launch<'a> {
     mode: &'a RunMode,
     spec: LabSpec,
     info: RuntimeInfo,
-    /// A line that was printed before the screen opened, and that the screen repeats.
-    notice: Option<String>,
+    /// A line about what happened before the screen opened.
+    notice: Option<(Tone, String)>,
     shutdown: ShutdownSignal,
 }
 
@@ -533,7 +539,7 @@ async fn run_lab_on_screen(
     common: &GlobalOptions,
     mut session: LabSession,
     mode: &RunMode,
-    notice: Option<String>,
+    notice: Option<(Tone, String)>,
     shutdown: &mut ShutdownSignal,
 ) -> Result<LabOutcome> {
     let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, shutdown).await;

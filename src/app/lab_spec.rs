@@ -115,8 +115,8 @@ impl LabSpec {
             min_version,
             links,
             cpu_limits,
-            prefers_processes: false,
             patroni: topology.patroni,
+            ..RuntimeNeeds::default()
         };
 
         Self {

@@ -1,8 +1,10 @@
-//! Finds a runtime for a lab, in this order: Docker, or local PostgreSQL programs. If none works, the error gives a fix
-//! for each.
+//! Finds a runtime for a lab. It prefers an existing image, and then an existing PostgreSQL. If there is neither, a lab
+//! with a screen pulls the image before it fetches binaries, and other labs do the reverse (see [`Pull`]). If nothing
+//! works, the error gives a fix for each runtime.
 //!
 //! Outside of `replab_runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
+use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -25,13 +27,19 @@ use crate::app::print::print_message;
 use crate::cli::{GlobalOptions, RelaysChoice};
 
 pub(super) mod capacity;
+pub(super) mod failed_pull;
 mod image;
 mod requirements;
 pub(super) mod tools;
 mod version_gap;
 
+pub use image::Pull;
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
 pub use version_gap::VersionGap;
+
+/// These notices fit on one line of an 80-column screen.
+const PULL_FAILED: &str = "Docker couldn't download its image, so the nodes run as processes.";
+const DOCKER_FAILED: &str = "The nodes run as processes, not in Docker. See `replab doctor`.";
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
@@ -42,8 +50,8 @@ pub struct RuntimeInfo {
     /// The image, or the directory of the binaries.
     pub source: String,
     pub key: TemplateKey,
-    /// Why the lab doesn't run in Docker, although the user has chosen that on the start screen.
-    pub notice: Option<String>,
+    /// Why the lab doesn't run in Docker, although the user expects that.
+    pub notice: Option<&'static str>,
 }
 
 /// No runtime was found.
@@ -140,7 +148,9 @@ pub async fn find_runtime(
     let mut tried = Vec::new();
     let mut missing_major = None;
 
-    // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
+    // Deciding this runs programs, and is only necessary if the image is missing.
+    let pull = LazyCell::new(|| Pull::for_lab(&required, &dirs));
+    // Its image is the last resort, if local binaries fail too.
     let mut engine_without_image = None;
 
     // Why a Docker that is installed or configured isn't used. Without advice: the lab works, and `doctor` has the
@@ -148,18 +158,14 @@ pub async fn find_runtime(
     let mut fallback_reason = None;
     if required.allows_docker() {
         match Engine::connect().await {
-            Ok(engine) => {
-                // The kernel limits a container's CPU time more evenly than replab can limit that of processes.
-                let may_fetch = !required.allows_process_runtime() || needs.cpu_limits || common.prefers_docker;
-                match try_docker(&required, &engine, &lab, may_fetch, probes).await {
-                    Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
-                    Ok(None) => engine_without_image = Some(engine),
-                    Err(why) => {
-                        tried.push(describe_runtime_error("docker", &why));
-                        fallback_reason = Some(format!("not using Docker ({why})"));
-                    }
+            Ok(engine) => match try_docker(&required, &engine, &lab, || *pull, probes).await {
+                Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
+                Ok(None) => engine_without_image = Some(engine),
+                Err(why) => {
+                    tried.push(describe_runtime_error("docker", &why));
+                    fallback_reason = Some(format!("not using Docker ({why})"));
                 }
-            }
+            },
             Err(why) => {
                 tried.push(describe_runtime_error("docker", &why));
                 if !Engine::is_absent() {
@@ -185,9 +191,9 @@ pub async fn find_runtime(
                 let mut info = info("process", dir.clone());
                 if let Some(reason) = fallback_reason {
                     print_notice(common, &format!("{reason}; using the programs in {dir}"));
-                    if common.prefers_docker {
-                        info.notice = Some(format!("running as processes: {reason}"));
-                    }
+                    info.notice = common.prefers_docker.then_some(DOCKER_FAILED);
+                } else if engine_without_image.is_some() && *pull == Pull::Preferred {
+                    info.notice = Some(PULL_FAILED);
                 }
                 match process_runtime(common, programs, tools, &dirs, &lab).await {
                     Ok(runtime) => return Ok((runtime, info)),
@@ -200,7 +206,7 @@ pub async fn find_runtime(
     }
 
     if let Some(engine) = engine_without_image {
-        match try_docker(&required, &engine, &lab, true, probes).await {
+        match try_docker(&required, &engine, &lab, || Pull::Required, probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => {}
             Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
@@ -351,18 +357,23 @@ fn failed_download_hint(wanted: VersionRequirement, doubt: Option<String>) -> St
     }
 }
 
-/// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_fetch` is
-/// false.
+/// A Docker runtime that passed its checks, and its image's name. None: there is no image, and the lab should try
+/// local binaries.
 async fn try_docker(
     required: &Requirements<'_>,
     engine: &Engine,
     lab: &str,
-    may_fetch: bool,
+    pull: impl FnOnce() -> Pull,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some(image) = image::obtain(required, engine, may_fetch).await? else {
-        return Ok(None);
-    };
+    let mut image = image::find(required, engine).await?;
+    if image.is_none() {
+        image = image::download(required, engine, pull()).await?;
+    }
+    let Some(image) = image else { return Ok(None) };
+    if let Some(warning) = &image.warning {
+        print_notice(required.common, warning);
+    }
 
     let source = image.name.clone();
     let links = required.needs.links;

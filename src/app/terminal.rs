@@ -97,15 +97,15 @@ pub async fn show_lab_until_quit(
     common: &GlobalOptions,
     mode: &RunMode,
     session: &mut LabSession,
-    notice: Option<String>,
+    notice: Option<(Tone, String)>,
     shutdown: &mut ShutdownSignal,
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
     screen.view.keep = mode.keep;
     screen.view.class.clone_from(&mode.class);
-    if let Some(notice) = notice {
-        screen.view.show_toast(Tone::Warn, notice);
+    if let Some((tone, text)) = notice {
+        screen.view.show_toast(tone, text);
     }
 
     let shared = &session.lab.shared;

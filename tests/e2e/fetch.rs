@@ -2,6 +2,7 @@
 //! namespace that hides both.
 
 mod offers;
+mod with_engine;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -8,6 +8,7 @@ use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 const LISTS: [&str; 3] = ["/containers/json", "/images/json", "/networks"];
 
@@ -23,6 +24,7 @@ struct MockConfig {
     /// From the moment this file is there, everything goes to the engine behind this socket.
     real: Option<(PathBuf, PathBuf)>,
     pull: Pull,
+    pulls: AtomicUsize,
 }
 
 /// How a pull behaves.
@@ -48,6 +50,7 @@ impl EmptyEngine {
                 api,
                 real: None,
                 pull: Pull::Fails,
+                pulls: AtomicUsize::new(0),
             },
         )
     }
@@ -60,6 +63,7 @@ impl EmptyEngine {
                 api: "1.44",
                 real: None,
                 pull: Pull::Stalls,
+                pulls: AtomicUsize::new(0),
             },
         )
     }
@@ -75,6 +79,7 @@ impl EmptyEngine {
                 api: "1.41",
                 real,
                 pull: if pulls { Pull::Works } else { Pull::Fails },
+                pulls: AtomicUsize::new(0),
             },
         )
     }
@@ -97,6 +102,11 @@ impl EmptyEngine {
 
     pub fn socket(&self) -> PathBuf {
         self.dir.path().join("engine.sock")
+    }
+
+    /// How many pulls it has been asked for.
+    pub fn pulls(&self) -> usize {
+        self.kind.pulls.load(Ordering::Relaxed)
     }
 
     /// The file that makes it the real one.
@@ -124,6 +134,9 @@ impl MockConfig {
         }
 
         let path = asked.split([' ', '?']).nth(1).unwrap_or_default();
+        if path.ends_with("/images/create") {
+            self.pulls.fetch_add(1, Ordering::Relaxed);
+        }
         let (status, body) = match (path.rsplit('/').next(), self.pull) {
             (Some("version"), _) => ("200 OK", format!(r#"{{"ApiVersion":"{}"}}"#, self.api)),
             (Some("info" | "volumes"), _) => ("200 OK", "{}".to_owned()),

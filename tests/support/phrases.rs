@@ -55,6 +55,7 @@ phrases! {
         DONE_ON = "done {}";
     }
     "src/app/setup.rs" {
+        PULL_FAILED = "Docker couldn't download its image, so the nodes run as processes.";
         USING_PROGRAMS = "using the programs in";
     }
     "src/app/socket.rs" {

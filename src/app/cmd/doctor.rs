@@ -16,7 +16,7 @@ use super::clean::{filter_orphaned, find_leftovers};
 use crate::app::print::{print, print_json};
 use crate::app::setup::tools::{LocalTool, find_local_tool};
 use crate::app::setup::{
-    LocalPrograms, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
+    LocalPrograms, Pull, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
     find_local_programs, progress_printer,
 };
 use crate::app::{paths, signals};
@@ -150,16 +150,23 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
 /// Reports the engine. A machine that has PostgreSQL needs none, so it gets no advice to install one.
 fn engine_check(required: &Requirements<'_>, engine: &Result<Engine, RuntimeError>, dirs: &Dirs) -> DoctorCheck {
     let what = "docker engine";
-    let has_programs = || matches!(find_local_programs(required, dirs), Ok(LocalPrograms::Installed(_)));
     match engine {
         Ok(engine) => DoctorCheck::passed(what, format!("reachable at {}", engine.address())),
-        Err(_) if Engine::is_absent() && required.allows_process_runtime() && has_programs() => DoctorCheck::failed(
-            what,
-            "none, and none is needed: nodes run as processes".to_owned(),
-            docker::how_to_use_podman(),
-        ),
+        Err(_)
+            if Engine::is_absent() && required.allows_process_runtime() && has_installed_programs(required, dirs) =>
+        {
+            DoctorCheck::failed(
+                what,
+                "none, and none is needed: nodes run as processes".to_owned(),
+                docker::how_to_use_podman(),
+            )
+        }
         Err(why) => DoctorCheck::from_result(what, Err(why.clone())),
     }
+}
+
+fn has_installed_programs(required: &Requirements<'_>, dirs: &Dirs) -> bool {
+    matches!(find_local_programs(required, dirs), Ok(LocalPrograms::Installed(_)))
 }
 
 /// Looks for PostgreSQL's binaries, or for a package client that has them.
@@ -181,9 +188,10 @@ fn run_programs_checks(required: &Requirements<'_>, dirs: &Dirs) -> Vec<DoctorCh
             }
             return checks;
         }
-        Ok(LocalPrograms::Fetchable { client, doubt: None }) => {
-            DoctorCheck::passed(what, format!("none; {} fetches them for the first lab", client.name))
-        }
+        Ok(LocalPrograms::Fetchable { client, doubt: None }) => DoctorCheck::passed(
+            what,
+            format!("none; {} fetches them for the first lab that needs them", client.name),
+        ),
         Ok(LocalPrograms::Fetchable { doubt: Some(doubt), .. }) => {
             let found = format!("none; the first lab tries to fetch them, but {doubt}");
             match required.common.postgres {
@@ -341,7 +349,12 @@ pub async fn survey_machine(
 }
 
 async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
-    let required = Requirements::from_options(common, RuntimeNeeds::default())?;
+    let needs = RuntimeNeeds {
+        has_screen: true,
+        ..RuntimeNeeds::default()
+    };
+    let required = Requirements::from_options(common, needs)?;
+    let dirs = paths::xdg_base_dirs()?;
     if !required.allows_docker() {
         return preview_process_runtime(&required, None);
     }
@@ -359,19 +372,17 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
 
     Ok(match found {
         Ok(Some(image)) => usable(format!("Nodes run in Docker ({}).", image.name)),
-        Ok(None) => {
-            if required.allows_process_runtime() {
-                let mut preview = preview_process_runtime(&required, None)?;
-                if preview.usable {
-                    preview.offers_docker = true;
-                    if common.prefers_docker {
-                        preview.machine = describe_missing_image(&required);
-                    }
-                    return Ok(preview);
-                }
-            }
-            usable(describe_missing_image(&required))
-        }
+        Ok(None) => match Pull::for_lab(&required, &dirs) {
+            Pull::Postponed => RuntimePreview {
+                offers_docker: true,
+                ..preview_process_runtime(&required, None)?
+            },
+            Pull::Preferred => RuntimePreview {
+                offers_docker: has_installed_programs(&required, &dirs),
+                ..usable(describe_missing_image(&required))
+            },
+            Pull::Required => usable(describe_missing_image(&required)),
+        },
         Err(why) if required.allows_process_runtime() => preview_process_runtime(&required, Some(why))?,
         Err(why) => RuntimePreview {
             machine: NO_RUNTIME.to_owned(),

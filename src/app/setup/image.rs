@@ -3,21 +3,55 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use replab_runtime::RuntimeError;
 use replab_runtime::docker::{self, Engine, Image, ImageChoice, PullProgress};
+use replab_runtime::{Dirs, RuntimeError};
 
-use super::{Requirements, capacity, confirm, find_local_programs, print_notice, progress_printer};
-use crate::app::paths::xdg_base_dirs;
+use super::{
+    LocalPrograms, Requirements, capacity, confirm, failed_pull, find_local_programs, format_hint_suffix, print_notice,
+    progress_printer,
+};
 use crate::cli::GlobalOptions;
 
 const PULL_BAR: &str = "{msg:11} [{wide_bar}] {decimal_bytes:>9} of {decimal_total_bytes:9} {elapsed:>4}";
+/// How long a lab that can do without the image waits for the registry's first answer.
+const FALLBACK_AFTER: Duration = Duration::from_secs(10);
 
-/// An image: a local one, else pulled, else built. None: the image isn't here, and `may_fetch` is false.
-pub(super) async fn obtain(
-    required: &Requirements<'_>,
-    engine: &Engine,
-    may_fetch: bool,
-) -> Result<Option<Image>, RuntimeError> {
+/// What a lab does if the engine has no image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pull {
+    /// It tries local binaries first.
+    Postponed,
+    /// It pulls the image, and quickly falls back to local binaries if that fails.
+    Preferred,
+    /// It pulls the image, or else builds it.
+    Required,
+}
+
+impl Pull {
+    pub fn for_lab(required: &Requirements<'_>, dirs: &Dirs) -> Self {
+        if !required.allows_process_runtime() {
+            return Self::Required;
+        }
+        if !required.needs.has_screen {
+            // The kernel limits a container's CPU time more evenly than replab can limit that of processes.
+            return if required.needs.cpu_limits {
+                Self::Required
+            } else {
+                Self::Postponed
+            };
+        }
+
+        match find_local_programs(required, dirs) {
+            Err(_) => Self::Required,
+            Ok(_) if failed_pull::is_recent() => Self::Postponed,
+            Ok(LocalPrograms::Installed(_)) if !required.common.prefers_docker => Self::Postponed,
+            Ok(_) => Self::Preferred,
+        }
+    }
+}
+
+/// The engine's image, if it has one. Fails if the engine or the image doesn't suit the lab.
+pub(super) async fn find(required: &Requirements<'_>, engine: &Engine) -> Result<Option<Image>, RuntimeError> {
     let common = required.common;
     capacity::raise_and_check_rlimits(false)?;
     if let Some(root) = engine.local_storage_dir().await {
@@ -32,20 +66,33 @@ pub(super) async fn obtain(
         return Err(RuntimeError::new(what, why).with_hint(hint));
     }
 
-    let image = match required.local_image(engine).await? {
-        Some(image) => image,
-        None if !may_fetch => return Ok(None),
-        None => {
-            let choice = required.image_choice();
-            required.check_may_fetch(&choice)?;
-            required.validate_image(pull_or_build_image(required, engine, &choice).await?)?
-        }
-    };
-    if let Some(warning) = &image.warning {
-        print_notice(common, warning);
+    required.local_image(engine).await
+}
+
+/// Gets the missing image. Returns None if the lab should try local binaries instead.
+pub(super) async fn download(
+    required: &Requirements<'_>,
+    engine: &Engine,
+    pull: Pull,
+) -> Result<Option<Image>, RuntimeError> {
+    if pull == Pull::Postponed {
+        return Ok(None);
     }
 
-    Ok(Some(image))
+    let choice = required.image_choice();
+    required.check_may_fetch(&choice)?;
+    match pull_or_build_image(required, engine, &choice, pull).await {
+        Ok(image) => required.validate_image(image).map(Some),
+        Err(why) if pull == Pull::Required => Err(why),
+        Err(why) => {
+            // The cause stays in the terminal, behind the lab's screen.
+            print_notice(required.common, &format!("{why}{}", format_hint_suffix(&why)));
+            if let Err(error) = failed_pull::record() {
+                tracing::warn!(%error, "the next lab will try to pull again");
+            }
+            Ok(None)
+        }
+    }
 }
 
 /// Pulls an image, and builds it if that fails. replab's own images are in no registry, so they are built directly.
@@ -53,6 +100,7 @@ async fn pull_or_build_image(
     required: &Requirements<'_>,
     engine: &Engine,
     choice: &ImageChoice,
+    pull: Pull,
 ) -> Result<Image, RuntimeError> {
     let common = required.common;
     let local_build = choice.as_local_build();
@@ -66,15 +114,15 @@ async fn pull_or_build_image(
                 None => format!("Docker has no PostgreSQL {} image yet", choice.major),
             };
             print_notice(common, &format!("{missing}: pulling it"));
-            match pull_with_progress_bar(common, engine, choice).await {
+            match pull_with_progress_bar(common, engine, choice, pull).await {
                 Ok(image) => return Ok(image),
                 Err(why) => why,
             }
         }
     };
 
-    // The start screen has offered a download, not a build that takes minutes.
-    if common.prefers_docker && can_run_as_processes(required) {
+    // A build takes minutes, which is only worth it for someone who has asked for Docker.
+    if pull == Pull::Preferred && !common.prefers_docker {
         return Err(why);
     }
 
@@ -101,15 +149,12 @@ async fn pull_or_build_image(
     docker::build(engine, to_build, &progress_printer(common)).await
 }
 
-fn can_run_as_processes(required: &Requirements<'_>) -> bool {
-    required.allows_process_runtime() && xdg_base_dirs().is_ok_and(|dirs| find_local_programs(required, &dirs).is_ok())
-}
-
 /// The bar is drawn only if standard error is a terminal, and is erased when the pull ends.
 async fn pull_with_progress_bar(
     common: &GlobalOptions,
     engine: &Engine,
     choice: &ImageChoice,
+    pull: Pull,
 ) -> Result<Image, RuntimeError> {
     let bar = if common.quiet {
         ProgressBar::hidden()
@@ -133,5 +178,7 @@ async fn pull_with_progress_bar(
         });
     };
     show(PullProgress::default());
-    docker::pull(engine, choice, show).await
+
+    let start_timeout = (pull == Pull::Preferred).then_some(FALLBACK_AFTER);
+    docker::pull(engine, choice, start_timeout, show).await
 }

@@ -25,6 +25,8 @@ pub struct RuntimeNeeds {
     pub cpu_limits: bool,
     /// Whether an installed PostgreSQL is tried before Docker, for a quick start.
     pub prefers_processes: bool,
+    /// Whether the lab has a screen. It then pulls an image rather than fetching PostgreSQL.
+    pub has_screen: bool,
     /// Patroni and etcd, which only processes support.
     pub patroni: Option<PatroniPlan>,
 }

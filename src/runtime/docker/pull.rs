@@ -31,13 +31,18 @@ pub struct PullProgress {
 }
 
 /// Pulls the image and then looks for it even after an error: some engines end successful pulls with one. `report` is
-/// called many times a second.
-pub async fn pull(engine: &Engine, choice: &ImageChoice, report: impl FnMut(PullProgress)) -> Result<Image> {
+/// called many times a second. `start_timeout` replaces the usual minute that the registry has for its first answer.
+pub async fn pull(
+    engine: &Engine,
+    choice: &ImageChoice,
+    start_timeout: Option<Duration>,
+    report: impl FnMut(PullProgress),
+) -> Result<Image> {
     let name = choice.registry_image_name();
     let (repo, tag) = split_repository_and_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
     let messages = engine.docker.create_image(Some(options), None, None);
-    let pulled = forward_pull_progress(messages, report).await;
+    let pulled = forward_pull_progress(messages, start_timeout, report).await;
 
     if let Some(image) = find_image(engine, choice).await? {
         return Ok(image);
@@ -53,6 +58,7 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, report: impl FnMut(Pull
 /// Reads the engine's messages to the end and reports the progress. An error is the reason for a failed pull.
 async fn forward_pull_progress(
     messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
+    mut start_timeout: Option<Duration>,
     mut report: impl FnMut(PullProgress),
 ) -> std::result::Result<(), String> {
     let mut messages = std::pin::pin!(messages);
@@ -62,7 +68,7 @@ async fn forward_pull_progress(
         let idle_timeout = if layers.are_downloaded() {
             UNPACK_TIMEOUT
         } else {
-            IDLE_TIMEOUT
+            start_timeout.take().unwrap_or(IDLE_TIMEOUT)
         };
         match timeout_at(progress_at + idle_timeout, messages.next()).await {
             Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
@@ -191,7 +197,7 @@ mod tests {
             Ok(info(id, status, 1_000_000))
         });
         let mut reported = Vec::new();
-        let ended = forward_pull_progress(messages, |progress| reported.push(progress)).await;
+        let ended = forward_pull_progress(messages, None, |progress| reported.push(progress)).await;
         (ended, reported)
     }
 
@@ -224,6 +230,18 @@ mod tests {
         assert_eq!((ended.is_err(), reported.len()), (true, 9));
         let (ended, _) = follow_lines(&[(7, "a", "Extracting"); 100]).await;
         assert_eq!(ended, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn start_timeout_applies_only_to_the_first_answer() {
+        for (silences, succeeds) in [([11, 1], false), ([9, 50], true)] {
+            let messages = stream::iter(silences).then(async |silence| {
+                tokio::time::sleep(Duration::from_secs(silence)).await;
+                Ok(info("a", "Downloading", 1))
+            });
+            let ended = forward_pull_progress(messages, Some(Duration::from_secs(10)), drop).await;
+            assert_eq!(ended.is_ok(), succeeds, "{silences:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The first minutes: the start screen's choices, the demo, and the offer of Docker nodes.
 
-use replab_runtime::docker::Engine;
+use replab_runtime::docker::{Engine, ImageChoice, why_image_cannot_be_built};
 use rustix::process::Signal;
 
 use super::{SMALL, leave};
@@ -75,15 +75,36 @@ fn choice_of_docker_is_remembered_and_a_failed_pull_falls_back_to_processes() {
     let mut terminal = start_with(&env, &engine, &[]);
     terminal.until_text(CHOSEN);
     open_sandbox(&mut terminal);
+    if why_image_cannot_be_built(&ImageChoice::default()).is_none() {
+        terminal.until_text("Build it now?");
+        terminal.keys("n\r");
+    }
     terminal.until_text(phrases::LIVE);
-    terminal.until_text("pull postgres:18: nothing");
+    terminal.until_text(phrases::PULL_FAILED);
+    assert!(!terminal.text().contains("nothing is here"), "{}", terminal.text());
 
+    // Only choosing Docker again leads to another pull.
     terminal.keys("q");
     terminal.until_text(phrases::BACK_TO_START);
     terminal.keys("b");
+    terminal.until_text(OFFER);
+    terminal.keys("d");
     terminal.until_text(CHOSEN);
     terminal.keys("d");
     terminal.until_text(OFFER);
+    assert_eq!(engine.pulls(), 1);
+}
+
+#[lab_test]
+fn a_lesson_with_cpu_limits_prefers_the_installed_postgres_to_a_pull() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let engine = EmptyEngine::start();
+    let mut terminal = start_with(&env, &engine, &["play", "05"]);
+    terminal.until_text(phrases::LIVE);
+    assert_eq!(engine.pulls(), 0);
+    leave(&env, &mut terminal);
 }
 
 #[lab_test]

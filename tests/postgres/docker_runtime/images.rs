@@ -87,7 +87,9 @@ async fn unreachable_registry_is_reported() {
         explicit: Some("127.0.0.1:1/nothing".into()),
         major: 18,
     };
-    let err = docker::pull(&engine, &choice, |_| {}).await.expect_err("no registry");
+    let err = docker::pull(&engine, &choice, None, |_| {})
+        .await
+        .expect_err("no registry");
     assert!(err.why.contains("refused") && err.hint.is_some(), "{err}");
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
 }
