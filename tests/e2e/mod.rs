@@ -37,4 +37,5 @@ mod shell;
 mod shipped;
 mod summaries;
 mod testdb;
+mod virtual_machines;
 mod workflows;

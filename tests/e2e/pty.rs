@@ -117,7 +117,11 @@ pub fn leave(env: &TestEnv, terminal: &mut Terminal) {
 /// The sandbox from the first LSN to the end: a rule, a frozen standby, a failover.
 fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     let Some(env) = TestEnv::on(backend) else { return };
-    let mut terminal = sandbox(&env, size);
+    play_until_failover(&env, sandbox(&env, size));
+}
+
+/// The same in a sandbox that is already open.
+pub fn play_until_failover(env: &TestEnv, mut terminal: Terminal) {
     let first = terminal.until("an LSN", highest_lsn);
     terminal.until("LSNs that move", |s| (highest_lsn(s)? > first).then_some(()));
     terminal.command("sync first 1 (s1)");
@@ -145,7 +149,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     terminal.until_text("◆ s1");
     let before = terminal.until("the count", acked);
     terminal.until("acknowledged writes on s1", |s| (acked(s)? > before + 20).then_some(()));
-    leave(&env, &mut terminal);
+    leave(env, &mut terminal);
 }
 
 #[lab_test(short)]

@@ -180,9 +180,9 @@ fn a_container_with_the_engines_socket_has_a_lab() {
     );
 }
 
-/// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
+/// With host relays, unreachable engine ports are detected and reported before the lab starts, and `auto` falls back to processes.
 #[lab_test(extended)]
-fn engine_in_another_network_is_detected_at_once() {
+fn engine_in_another_network_is_detected_before_startup() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };

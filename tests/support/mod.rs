@@ -25,3 +25,4 @@ pub mod screen;
 pub mod sentences;
 pub mod skip;
 pub mod terminal;
+pub mod vm_engine;

@@ -6,6 +6,7 @@ use std::path::Path;
 use replab_pg::versions::major_of;
 use replab_report::Report;
 use replab_scenario::SHIPPED;
+use replab_scenario::course::BUILT_IN;
 
 use super::{DOCKER, ROOT, SIDECAR_ARGS, assert_succeeds, test_on};
 use crate::e2e::hosting::env_and_image;
@@ -16,6 +17,7 @@ use crate::runner::{Declaration, Test, Tier, is_blessing};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::hosting::Resources;
 use crate::support::lessons::Outline;
+use crate::support::vm_engine::VmEngine;
 use crate::support::{engines, lessons, patroni};
 
 /// Lessons by their number, each with the tier of its test.
@@ -37,6 +39,9 @@ fn declared_tiers(backend: Backend) -> LessonTiers {
 
 /// The image has no capabilities, and its own Patroni, etcd and HAProxy. The other lessons run in it nightly.
 const IN_IMAGE: LessonTiers = &[(5, Extended), (57, Extended), (70, Extended)];
+
+/// These have shells, short delays and many links. The rest of the first stage runs on the imitations nightly.
+const IN_VIRTUAL_MACHINES: LessonTiers = &[(2, Extended), (11, Extended), (31, Extended)];
 
 /// Lessons that cut, slow or throttle links.
 const WITH_SIDECAR: LessonTiers = &[
@@ -74,6 +79,9 @@ pub(super) fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
         let declare = |tier| Declaration::of(tier).lesson(lesson);
         tests.extend(backend_tests(lesson));
         tests.push(image_test(lesson));
+        if is_in_first_stage(lesson) {
+            tests.extend(["mac", "wsl"].map(|machine| vm_test(machine, lesson)));
+        }
 
         if let Some(tier) = tier_in(WITH_SIDECAR, lesson) {
             tests.push(test_on(DOCKER, format!("relays/{lesson}"), declare(tier), move |env| {
@@ -174,6 +182,28 @@ fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
         let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
         fs::copy(&recording, kept).unwrap();
     }
+}
+
+fn is_in_first_stage(lesson: &str) -> bool {
+    let stage = &BUILT_IN.stages[0];
+    stage
+        .lessons
+        .iter()
+        .any(|&index| BUILT_IN.lessons[index].name == lesson)
+}
+
+fn vm_test(machine: &'static str, lesson: &'static str) -> Test {
+    let tier = tier_in(IN_VIRTUAL_MACHINES, lesson).unwrap_or(Nightly);
+    let declaration = Declaration::of(tier).lesson(lesson);
+    test_on(DOCKER, format!("vm/{machine}/{lesson}"), declaration, move |env| {
+        let Some(engine) = VmEngine::start(env, machine) else {
+            return;
+        };
+        let report = env.path().join("report.json");
+        let mut replab = env.replab(&["play", lesson, "--headless"]);
+        assert_succeeds(replab.arg("--report").arg(&report).env("DOCKER_HOST", &engine.host));
+        read_sound_report(&report, env.backend);
+    })
 }
 
 fn image_test(lesson: &'static str) -> Test {

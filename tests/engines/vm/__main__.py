@@ -1,0 +1,37 @@
+"""Makes a local Docker engine look like one in a virtual machine, until standard input is closed.
+
+    python3 tests/engines/vm colima /var/run/docker.sock /tmp/colima.sock
+    DOCKER_HOST=unix:///tmp/colima.sock replab up
+
+The containers are real. Only the ports of labs that were started through the new socket are forwarded.
+"""
+
+import argparse
+import socket
+import sys
+from pathlib import Path
+
+from machines import MACHINES
+from proxy import Proxy
+from streams import spawn
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("machine", choices=MACHINES)
+    parser.add_argument("engine", help="the real engine's socket")
+    parser.add_argument("socket", help="the socket to create")
+    args = parser.parse_args()
+
+    with socket.create_server(args.socket, family=socket.AF_UNIX) as listener:
+        proxy = Proxy(MACHINES[args.machine], args.engine)
+        spawn(proxy.accept_forever, listener)
+        spawn(proxy.scan_forever)
+        print("ready", flush=True)
+        try:
+            sys.stdin.read()
+        finally:
+            Path(args.socket).unlink(missing_ok=True)
+
+
+main()
