@@ -34,6 +34,7 @@ mod reads;
 mod recipes;
 mod relay;
 mod repairs;
+mod reset;
 mod restore;
 mod rule;
 mod runner;

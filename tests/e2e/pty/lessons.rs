@@ -377,3 +377,27 @@ fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     let first_screen = terminal.until("the first text", |s| stop(s).map(|_| s.to_owned()));
     assert!(!first_screen.contains(phrases::RESUME_LESSON), "{first_screen}");
 }
+
+/// The question whether to resume appears while the lesson's first step is still adding a node.
+#[lab_test(extended)]
+fn lesson_02_resumes_in_docker_while_its_node_is_being_added() {
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+    let script = replab_scenario::load("02").unwrap().script;
+    let (_, name) = script.chapters().nth(1).unwrap();
+    let second_chapter = format!(" {name} ─");
+    let has_arrived = |screen: &str| (screen.contains(&second_chapter) && stop(screen).is_some()).then_some(());
+
+    let mut terminal = Terminal::start(&env, &["play", "02"], LARGE);
+    terminal.until_text(phrases::SPACE_CONTINUES);
+    terminal.keys("]");
+    terminal.until("the chapter's text", has_arrived);
+    leave(&env, &mut terminal);
+
+    let mut terminal = Terminal::start(&env, &["play", "02"], LARGE);
+    terminal.until_text(phrases::RESUME_LESSON);
+    terminal.keys("y");
+    terminal.until("the chapter's text", has_arrived);
+    leave(&env, &mut terminal);
+}
