@@ -9,7 +9,7 @@ use replab_scenario::SHIPPED;
 use serde_json::json;
 
 use crate::e2e::share::{LESSON, Shared, lesson};
-use crate::support::browser::Browser;
+use crate::support::browser::{Browser, has_chromium};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
 
@@ -42,6 +42,9 @@ fn choose(browser: &mut Browser, choice: usize) {
 
 #[lab_test(extended)]
 fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
+    if !has_chromium() {
+        return;
+    }
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["export", "07", "--page", "07.html"]);
     let (_, recording) = shipped::find_shipped_recording("07").unwrap();
@@ -114,6 +117,9 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
 
 #[lab_test(extended)]
 fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
+    if !has_chromium() {
+        return;
+    }
     let env = TestEnv::prepared(Backend::Process);
     let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
     run(
@@ -143,6 +149,9 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
 
 #[lab_test(extended)]
 fn transcripts_and_recipes_fit_a_phone() {
+    if !has_chromium() {
+        return;
+    }
     let env = TestEnv::prepared(Backend::Process);
     let recording =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings/35-replication-is-not-a-backup.replab");
@@ -175,6 +184,9 @@ fn transcripts_and_recipes_fit_a_phone() {
 
 #[lab_test(short)]
 fn report_page_shows_verdict_with_steps_collapsed() {
+    if !has_chromium() {
+        return;
+    }
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["replay", "07", "--headless", "--report", "07.html"]);
     let mut browser = Browser::start((1280, 1400));
@@ -210,6 +222,9 @@ fn each_page_of_the_course_opens_from_the_index() {
 }
 
 fn open_pages_from_the_index(numbers: &[&str]) {
+    if !has_chromium() {
+        return;
+    }
     let env = TestEnv::prepared(Backend::Process);
     let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
     run(&env, &[&["course", "site", "--from", recordings], numbers].concat());
@@ -253,6 +268,9 @@ fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
 
 #[lab_test(extended, browses)]
 fn viewers_follow_a_class_through_rewind_and_reconnect() {
+    if !has_chromium() {
+        return;
+    }
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };

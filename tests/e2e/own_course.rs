@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::e2e::pty::leave;
-use crate::support::browser::Browser;
+use crate::support::browser::{Browser, has_chromium};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
@@ -181,6 +181,9 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
 
 #[lab_test(extended)]
 fn pages_have_the_title_language_and_direction_of_their_course() {
+    if !has_chromium() {
+        return;
+    }
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };

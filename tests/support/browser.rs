@@ -8,12 +8,21 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
+use replab_runtime::install::find_in_path;
 use serde_json::{Value, json};
 
 const DEADLINE: Duration = Duration::from_mins(1);
 /// Chromium reads commands from descriptor 3 and answers on 4. It ends when the pipe does.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-background-networking --no-proxy-server \
                      --remote-debugging-pipe --user-data-dir=\"$HOME/data\" 3<&0 4>&1 >/dev/null 2>&1";
+
+/// Whether Chromium is installed. If not, the test is skipped.
+pub fn has_chromium() -> bool {
+    super::skip::require(
+        find_in_path("chromium").is_some(),
+        "needs Chromium (apt-get install chromium)",
+    )
+}
 
 /// A browser with one tab.
 pub struct Browser {
