@@ -19,6 +19,18 @@ jobs:
             target/tmp/failures
             target/tmp/nobody/failures
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
+  official-image:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: ./.github/actions/rust
+      - run: cargo build --locked --release
+      - run: bash .ci/official-image target/release/replab
   macos:
     runs-on: macos-15
     timeout-minutes: 45

@@ -11,6 +11,7 @@ use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::{Lab, update};
 use replab_recording::{messages, read_header};
 use replab_report::Report;
+use replab_scenario::course::BUILT_IN;
 use replab_scenario::{Edition, SHIPPED};
 
 use crate::support::env::{Backend, TestEnv};
@@ -127,5 +128,20 @@ fn official_image_is_used_only_when_debian_has_dropped_the_version() {
         let calls = fs::read_to_string(dir.path().join("calls")).unwrap_or_default();
         let tagging = "pull postgres:18\ntag postgres:18 replab/postgres:18\n";
         assert_eq!(calls.contains(tagging), is_tagged, "{calls}");
+    }
+}
+
+#[lab_test]
+fn the_workflows_play_the_first_stage() {
+    let scripts = [
+        (include_str!("../../.ci/official-image"), &[][..]),
+        (include_str!("../../.ci/as-processes"), &["05"]),
+    ];
+    for (script, exceptions) in scripts {
+        let played = script.lines().find(|line| line.starts_with("for lesson in")).unwrap();
+        let stage = BUILT_IN.stages[0].lessons.iter();
+        let numbers = stage.map(|&index| &BUILT_IN.lessons[index].name[..2]);
+        let missing: Vec<&str> = numbers.filter(|number| !played.contains(number)).collect();
+        assert_eq!(missing, exceptions);
     }
 }
