@@ -121,7 +121,7 @@ pub enum RuntimeChoice {
 /// Where the relays between Docker nodes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum RelaysChoice {
-    /// On the host if the nodes can reach it, otherwise in a sidecar container.
+    /// On the host if the nodes can reach it directly, otherwise in a sidecar container.
     #[default]
     Auto,
     /// In the replab process; if the nodes can't reach it, links can't be cut.
