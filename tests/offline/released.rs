@@ -21,8 +21,8 @@ use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 7] = [
-    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00",
+const RELEASES: [&str; 8] = [
+    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf",
 ];
 
 /// Asserts that every released name of this kind still exists.
@@ -385,6 +385,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-24",
         "lesson-28",
         "lesson-08-learner",
+        "sandbox-02284adf",
         "sandbox-expire-failover",
         "sandbox-failover-warning",
         "sandbox-patroni",
@@ -449,13 +450,23 @@ fn a_released_drill_gets_the_same_grades_and_report() {
 
 #[test]
 fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades() {
-    let folder = format!("{ROOT}/tests/released/901b8b00/homework");
+    assert_same_course_grades("901b8b00", &[]);
+}
+
+#[test]
+fn a_released_course_with_extensions_and_a_corrected_lesson_gets_the_same_grades() {
+    assert_same_course_grades("02284adf", &["--extensions", "extensions.toml"]);
+}
+
+fn assert_same_course_grades(release: &str, options: &[&str]) {
+    let folder = format!("{ROOT}/tests/released/{release}/homework");
     let out = tempfile::tempdir().unwrap();
     let output = Program::new(env!("CARGO_BIN_EXE_replab"))
         .args(["grade", "in", "--course", "course", "--json", "--report"])
         .arg(out.path().join("grades.csv"))
         .arg("--gradebook")
         .arg(out.path().join("gradebook.csv"))
+        .args(options)
         .current_dir(&folder)
         .output()
         .unwrap();
@@ -470,11 +481,30 @@ fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades()
 }
 
 #[test]
-fn a_released_drill_with_repair_tests_gets_the_same_report() {
-    let folder = format!("{ROOT}/tests/released/901b8b00/homework");
-    let hand_in = fs::read(format!("{folder}/in/drill.replab")).unwrap();
-    let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
-    assert_same_values(&format!("{folder}/drill.json"), &json!(report));
+fn released_hand_ins_with_repair_tests_get_the_same_reports() {
+    for (release, name) in [("901b8b00", "drill"), ("02284adf", "spare")] {
+        let folder = format!("{ROOT}/tests/released/{release}/homework");
+        let hand_in = fs::read(format!("{folder}/in/{name}.replab")).unwrap();
+        let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
+        assert_same_values(&format!("{folder}/{name}.json"), &json!(report));
+    }
+}
+
+/// The folder also has the progress file of that moment, whose bookmark holds the result of the first task.
+#[test]
+fn a_released_hand_in_of_an_unfinished_built_in_lesson_gets_the_same_grades() {
+    let grades = printed_for_homework("02284adf", "grade ../lesson-71/first-task.replab --lesson 71");
+    assert_same_values(&format!("{ROOT}/tests/released/02284adf/lesson-71/grade.json"), &grades);
+}
+
+#[test]
+fn a_released_progress_file_with_a_second_attempt_is_read() {
+    let listed = printed_for_homework("02284adf", "list --course course");
+    assert!(
+        listed[0]["progress"]["done"].is_string() && listed[1]["progress"]["done"].is_string(),
+        "{listed}"
+    );
+    assert_eq!(listed[0]["progress"]["right"], 2);
 }
 
 #[test]
