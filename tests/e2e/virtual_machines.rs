@@ -33,7 +33,7 @@ step = [
     { expect = "link(s1) = streaming", within = "30s" },
     { do = "reset" },
     { do = "add s1" },
-    { do = "failover" },
+    { do = ["kill p", "failover"] },
     { do = "rejoin p" },
     { expect = "link(p) = streaming", within = "30s" },
 ]"#;

@@ -61,6 +61,9 @@ async fn reset_is_safe_at_any_moment(mut harness: Harness) {
         "compare rules",
     ] {
         for head_start_ms in [10, 80, 500] {
+            if command == "failover" {
+                harness.command("kill p").await;
+            }
             begin(&mut harness, command);
             let head_start = Duration::from_millis(head_start_ms);
             harness
