@@ -20,8 +20,8 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::{Engine, podman_version};
 use super::failure::{
-    Cause as _, ErrorContext as _, engine_error_message, is_not_found, is_refusal, none_if_not_found, runtime_error,
-    timeout_error,
+    Cause as _, ErrorContext as _, engine_error_message, http_status, is_not_found, is_refusal, none_if_not_found,
+    runtime_error, timeout_error,
 };
 use super::labels::Labels;
 use crate::Result;
@@ -235,6 +235,8 @@ impl Container {
         let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
         let is_being_removed = |state: ContainerState| state.status == Some(ContainerStateStatusEnum::REMOVING);
         match self.docker.remove_container(&self.id, Some(options)).await {
+            // Docker reports a conflict while an earlier request is removing it, even if its state is still "running".
+            Err(err) if http_status(&err) == Some(409) && self.wait_until_removed(REMOVAL_TIMEOUT).await => Ok(()),
             // Another program is removing it: wait, so that it is gone afterwards.
             Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_being_removed) => {
                 self.wait_until_removed(REMOVAL_TIMEOUT).await;
@@ -281,6 +283,24 @@ mod tests {
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
         let state = ("GET", "/containers/c1/json", 200, state);
         ScriptedEngine::new(vec![refusal("/kill"), refusal("/unpause"), state])
+    }
+
+    #[tokio::test]
+    async fn removal_waits_for_an_earlier_one() {
+        let engine = ScriptedEngine::new(vec![
+            (
+                "DELETE",
+                "/containers/c1",
+                409,
+                br#"{"message":"in progress"}"#.to_vec(),
+            ),
+            ("POST", "/wait", 200, br#"{"StatusCode":137}"#.to_vec()),
+        ]);
+        super::Container::new(&engine.docker, "c1", "remove")
+            .remove()
+            .await
+            .unwrap();
+        assert_eq!(engine.received_requests().len(), 2);
     }
 
     const RUNNING: &str = r#"{"Running":true,"Paused":false}"#;
