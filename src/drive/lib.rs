@@ -87,8 +87,8 @@ pub async fn execute_and_report_action(lab: Arc<Context>, id: OpId, action: Acti
     lab.send_to_model(Msg::Done(id, OpOutcome { result, steps })).await;
 }
 
-/// Puts a large future on the heap. In a debug build each future that a function awaits takes space in its stack frame,
-/// even as the argument of `Box::pin`, and deep actions would overflow the stack.
+/// Puts a large future on the heap. Without optimisation, each future that a function awaits takes space in its stack
+/// frame, even as the argument of `Box::pin`, and deep actions would overflow the stack.
 fn boxed<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::pin(make())
 }

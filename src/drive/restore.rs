@@ -115,7 +115,7 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     let name = &plan.request.node;
     lab.show_node_activity(name, "copying").await;
     let files = [conf::passfile(&lab.passwords.replication)];
-    boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
+    lab.runtime.create(name, DataOrigin::Empty, &files).await?;
 
     let chosen_drop = if plan.request.target == Target::BeforeDrop {
         Some(boxed(|| find_last_drop(op, name)).await?)

@@ -14,7 +14,7 @@ use replab_pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
 use replab_runtime::{Shell, ShellInput, ShellSpec};
 use tokio::time::timeout;
 
-use crate::{ActionResult, Context, Failure, Operation, Result, boxed, link};
+use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(600);
@@ -157,7 +157,7 @@ pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> Action
 /// Runs a script of the lab's own on a node, and returns the end of its output. Unless its exit code is 0, it fails
 /// with a summary of that output.
 pub(super) async fn run_checked(lab: &Context, node: &NodeName, script: &str, limit: Duration) -> Result<String> {
-    let done = boxed(|| lab.runtime.run_script(node, script, limit)).await?;
+    let done = lab.runtime.run_script(node, script, limit).await?;
     let why = match done.code {
         Some(0) => return Ok(done.output),
         _ if !done.output.is_empty() => ShellCommand::summarize_output(&last_lines(lab, done.output.as_bytes())),

@@ -91,7 +91,7 @@ enum ReplayError {
 
 /// Replays a hand-in up to its first damage, or until `is_overdue`. None if it is no recording; the inner error says
 /// why a recording is no hand-in.
-pub fn replay_hand_in(bytes: &[u8], is_overdue: impl Fn() -> bool) -> Option<Result<ReplayedHandIn, String>> {
+pub fn replay_hand_in(bytes: &[u8], is_overdue: &dyn Fn() -> bool) -> Option<Result<ReplayedHandIn, String>> {
     let mut replay = Replay::default();
     let visit = |line: &[u8], at, msg| {
         if replay.messages >= MAX_MESSAGES || (replay.messages.is_multiple_of(64) && is_overdue()) {

@@ -4,6 +4,7 @@ use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::Deref;
 
+use futures_util::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, Config, NoTls};
 use tokio_util::task::AbortOnDropHandle;
@@ -29,8 +30,17 @@ pub(super) enum ConnectError {
 }
 
 impl PgConnection {
-    /// Connects and logs in.
-    pub(super) async fn open(
+    /// Connects and logs in. The future is boxed, so that the driver is compiled only in this crate, which is optimised.
+    pub(super) fn open<'a>(
+        address: SocketAddr,
+        login: (&'a str, &'a Secret),
+        database: &'a str,
+        application: &'a str,
+    ) -> BoxFuture<'a, Result<Self, ConnectError>> {
+        Box::pin(Self::connect(address, login, database, application))
+    }
+
+    async fn connect(
         address: SocketAddr,
         (user, password): (&str, &Secret),
         database: &str,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::{SinkExt as _, pin_mut};
 pub use tokio_postgres::Statement;
 
@@ -69,9 +69,14 @@ impl Driver {
         Ok(self.0.prepare(text).await?)
     }
 
-    /// Runs a prepared statement with two numbers. Returns how many rows it returned or changed.
-    pub async fn execute(&self, statement: &Statement, numbers: [i32; 2]) -> Result<u64, ControlError> {
-        Ok(self.0.execute(statement, &[&numbers[0], &numbers[1]]).await?)
+    /// Runs a prepared statement with two numbers. Returns how many rows it returned or changed. Measurements call
+    /// it in a loop, so its future is boxed to keep it in this optimised crate.
+    pub fn execute<'a>(
+        &'a self,
+        statement: &'a Statement,
+        numbers: [i32; 2],
+    ) -> BoxFuture<'a, Result<u64, ControlError>> {
+        Box::pin(async move { Ok(self.0.execute(statement, &[&numbers[0], &numbers[1]]).await?) })
     }
 
     /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one

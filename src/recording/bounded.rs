@@ -3,7 +3,7 @@
 use replab_model::Stamp;
 use replab_model::cluster::messages::Msg;
 
-use crate::{ChainLink, Header, RecordingError, decompress_at_most, lines, read_header};
+use crate::{ChainLink, Header, RecordingError, decompress_at_most, lines, parse_message, read_header};
 
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 /// A chunk has a megabyte and one more message. The largest message is the first, with the lesson.
@@ -75,7 +75,7 @@ fn read_chunks<E>(
         }
 
         for line in lines {
-            let (at, msg): (Stamp, Msg) = serde_json::from_slice(line).map_err(|why| unreadable(&why))?;
+            let (at, msg) = parse_message(line).map_err(|why| unreadable(&why))?;
             if at < last_at {
                 return Err(Damaged(format!("its timestamps go backward in part {part}")));
             }

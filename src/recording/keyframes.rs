@@ -309,7 +309,7 @@ impl RecordingPlayer {
     }
 
     /// Seeks to a position, clamped to the recording's end.
-    pub fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
+    pub fn seek(&mut self, index: &RecordingIndex, source: &dyn RecordingSource, to: Stamp) -> Result<(), String> {
         let to = to.min(index.last_message_at());
         if to < self.at || to.ms_since(self.at) > NEAR_MS {
             (self.next_chunk, self.lab) = index.keyframe_at_or_before(to);
@@ -333,7 +333,7 @@ impl RecordingPlayer {
     pub fn step_to_next_change(
         &mut self,
         index: &RecordingIndex,
-        source: &impl RecordingSource,
+        source: &dyn RecordingSource,
     ) -> Result<bool, String> {
         while let Some((at, msg)) = self.next_message(index, source)? {
             let is_notable = !msg.can_delay_redraw();
@@ -349,7 +349,7 @@ impl RecordingPlayer {
     fn next_message(
         &mut self,
         index: &RecordingIndex,
-        source: &impl RecordingSource,
+        source: &dyn RecordingSource,
     ) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
             let Some(location) = index.chunks.get(self.next_chunk) else {

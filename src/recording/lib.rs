@@ -112,6 +112,11 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
 
+/// Generic readers call this too, so that the large deserialiser isn't compiled again in each crate that uses them.
+fn parse_message(line: &[u8]) -> serde_json::Result<(Stamp, Msg)> {
+    serde_json::from_slice(line)
+}
+
 fn digest(gzip_member: &[u8]) -> String {
     Sha256::digest(gzip_member)[..16]
         .iter()
@@ -232,10 +237,7 @@ pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, String> {
     let (text, len) = decompress(bytes).map_err(|error| error.to_string())?;
     let mut lines = lines(&text);
     let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(to_message)?;
-    let messages = lines
-        .map(serde_json::from_slice)
-        .collect::<Result<_, _>>()
-        .map_err(to_message)?;
+    let messages = lines.map(parse_message).collect::<Result<_, _>>().map_err(to_message)?;
     Ok(DecodedChunk { link, messages, len })
 }
 

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::iter::repeat_with;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, split};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, Join, split};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -31,6 +33,9 @@ pub use server::main;
 /// The first port of a relay in the helper. Nothing else listens in its container.
 const FIRST_PORT: u16 = 10_000;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The helper's standard output and input. They are boxed, so that the code that uses them is compiled in this crate.
+pub type HelperStream = Join<Pin<Box<dyn AsyncRead + Send>>, Pin<Box<dyn AsyncWrite + Send>>>;
 
 /// A handle to the relay sidecar, whether or not it is running.
 #[derive(Clone, Debug, Default)]
@@ -53,13 +58,10 @@ struct HelperState {
 impl RelayHelper {
     /// Controls the helper at the other end of this stream until it ends, on the relays' thread. The stream is opened
     /// on that thread too: otherwise another thread would have to wake it for everything that arrives.
-    pub fn spawn_control_task<S>(
+    pub fn spawn_control_task(
         &self,
-        stream: impl Future<Output = io::Result<S>> + Send + 'static,
-    ) -> io::Result<JoinHandle<io::Result<()>>>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
+        stream: BoxFuture<'static, io::Result<HelperStream>>,
+    ) -> io::Result<JoinHandle<io::Result<()>>> {
         let helper = self.clone();
         Ok(relay_runtime()?.spawn(async move {
             let (opener, _, multiplexer) = multiplex(stream.await?, Mode::Client);

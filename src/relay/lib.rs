@@ -103,6 +103,11 @@ impl Relay {
     /// Forwards each connection to the current `upstream`. A connection waits while that is None, and is closed if
     /// nothing listens there.
     pub fn listen_at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
+        Self::start(site.into(), upstream)
+    }
+
+    /// This isn't generic, so that the relay's tasks are compiled in this crate, which is optimised.
+    fn start(site: RelaySite, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
         let _runtime_guard = relay_runtime()?.enter();
         let link = Arc::new(LinkState {
             upstream,
@@ -114,7 +119,7 @@ impl Relay {
             trace: trace::LinkTrace::default(),
         });
 
-        let (address, helper, work) = match site.into() {
+        let (address, helper, work) = match site {
             RelaySite::Host(listen_address) => {
                 let listener = Listener::bind(listen_address)?;
                 let address = listener.address();

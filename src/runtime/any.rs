@@ -37,8 +37,8 @@ impl From<ProcessRuntime> for AnyRuntime {
     }
 }
 
-/// Implements the listed methods by calling those of the variant. Futures are boxed, so that callers don't contain
-/// those of both engines.
+/// Implements the listed methods by calling those of the variant. Async methods return a boxed future, because an
+/// `async fn` would be compiled again in each crate that awaits it. The future borrows its arguments for `'a`.
 macro_rules! forward {
     ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
         pub fn $name(&self, $($arg: $type),*) -> $result {
@@ -49,12 +49,11 @@ macro_rules! forward {
         }
     )*};
     ($(async fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        pub async fn $name(&self, $($arg: $type),*) -> $result {
-            let future: BoxFuture<'_, $result> = match self {
+        pub fn $name<'a>(&'a self, $($arg: $type),*) -> BoxFuture<'a, $result> {
+            match self {
                 Self::Docker(runtime) => Box::pin(runtime.$name($($arg),*)),
                 Self::Process(runtime) => Box::pin(runtime.$name($($arg),*)),
-            };
-            future.await
+            }
         }
     )*};
 }
@@ -84,13 +83,13 @@ impl AnyRuntime {
         fn take_event_receiver() -> Option<mpsc::Receiver<RuntimeEvent>>;
     }
     forward! {
-        async fn is_up(node: &NodeName) -> Result<bool>;
-        async fn control_address(node: &NodeName) -> Result<SocketAddr>;
-        async fn relay_dial_target(node: &NodeName) -> Result<DialTarget>;
-        async fn direct_address(node: &NodeName) -> Result<(String, u16)>;
+        async fn is_up(node: &'a NodeName) -> Result<bool>;
+        async fn control_address(node: &'a NodeName) -> Result<SocketAddr>;
+        async fn relay_dial_target(node: &'a NodeName) -> Result<DialTarget>;
+        async fn direct_address(node: &'a NodeName) -> Result<(String, u16)>;
         async fn relay_site_and_host() -> Result<(RelaySite, String)>;
         async fn wait_for_new_relays() -> Result<()>;
-        async fn move_relays_to_sidecar(why: &str) -> Result<()>;
+        async fn move_relays_to_sidecar(why: &'a str) -> Result<()>;
         async fn free_bytes() -> Option<u64>;
     }
 }
@@ -98,12 +97,12 @@ impl AnyRuntime {
 /// The methods of [`Power`].
 impl AnyRuntime {
     forward! {
-        async fn start(node: &NodeName) -> Result<()>;
-        async fn stop(node: &NodeName, limit: Duration) -> Result<()>;
-        async fn kill(node: &NodeName) -> Result<()>;
-        async fn freeze(node: &NodeName) -> Result<()>;
-        async fn thaw(node: &NodeName) -> Result<()>;
-        async fn try_limit_cpu(node: &NodeName, millicores: Option<u32>) -> Result<bool>;
+        async fn start(node: &'a NodeName) -> Result<()>;
+        async fn stop(node: &'a NodeName, limit: Duration) -> Result<()>;
+        async fn kill(node: &'a NodeName) -> Result<()>;
+        async fn freeze(node: &'a NodeName) -> Result<()>;
+        async fn thaw(node: &'a NodeName) -> Result<()>;
+        async fn try_limit_cpu(node: &'a NodeName, millicores: Option<u32>) -> Result<bool>;
     }
 }
 
@@ -113,16 +112,16 @@ impl AnyRuntime {
         fn keep_nodes_running_on_drop() -> ();
     }
     forward! {
-        async fn prepare_templates(templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()>;
-        async fn create(node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> Result<()>;
-        async fn write_files(node: &NodeName, files: &[NodeFile]) -> Result<()>;
-        async fn read(node: &NodeName, node_path: &NodePath) -> Result<Option<String>>;
-        async fn run(node: &NodeName, job: &NodeJob) -> Result<JobOutput>;
-        async fn run_script(node: &NodeName, script: &str, limit: Duration) -> Result<JobOutput>;
-        async fn hold(node: &NodeName) -> Result<Hold>;
-        async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
-        async fn open_shell(node: &NodeName, spec: &ShellSpec) -> Result<Shell>;
-        async fn destroy(node: &NodeName) -> Result<()>;
+        async fn prepare_templates(templates: &'a [TemplateSpec], progress: &'a ProgressSender) -> Result<()>;
+        async fn create(node: &'a NodeName, origin: DataOrigin, files: &'a [NodeFile]) -> Result<()>;
+        async fn write_files(node: &'a NodeName, files: &'a [NodeFile]) -> Result<()>;
+        async fn read(node: &'a NodeName, node_path: &'a NodePath) -> Result<Option<String>>;
+        async fn run(node: &'a NodeName, job: &'a NodeJob) -> Result<JobOutput>;
+        async fn run_script(node: &'a NodeName, script: &'a str, limit: Duration) -> Result<JobOutput>;
+        async fn hold(node: &'a NodeName) -> Result<Hold>;
+        async fn has_server_exited_with_error(node: &'a NodeName) -> Result<bool>;
+        async fn open_shell(node: &'a NodeName, spec: &'a ShellSpec) -> Result<Shell>;
+        async fn destroy(node: &'a NodeName) -> Result<()>;
         async fn destroy_nodes() -> Result<()>;
         async fn empty_store() -> Result<()>;
         async fn destroy_all() -> Result<()>;

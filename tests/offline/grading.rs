@@ -325,14 +325,14 @@ fn damage_is_always_noticed_and_never_adds_points() {
             _ => bytes.insert(at, b'\r'),
         }
 
-        if let Some(Ok(replayed)) = replay_hand_in(&bytes, || false) {
+        if let Some(Ok(replayed)) = replay_hand_in(&bytes, &|| false) {
             let learner = replab_report::learner::LearnerReport::from_script(&replayed.script, replayed.now);
             assert!(replayed.damage.is_some() && learner.points <= 3, "at {at}");
         }
     }
 
     assert!(
-        replay_hand_in(&intact, || true)
+        replay_hand_in(&intact, &|| true)
             .unwrap()
             .unwrap_err()
             .contains("too long")
@@ -344,12 +344,14 @@ fn decompression_bombs_are_refused() {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(&vec![b'\n'; 9 << 20]).unwrap();
     let bomb = encoder.finish().unwrap();
-    assert!(replay_hand_in(&bomb, || false).is_none());
+    assert!(replay_hand_in(&bomb, &|| false).is_none());
     let header = encode_header(&Header {
         replab_recording: FORMAT,
         ..Header::default()
     });
-    let why = replay_hand_in(&[header, bomb].concat(), || false).unwrap().unwrap_err();
+    let why = replay_hand_in(&[header, bomb].concat(), &|| false)
+        .unwrap()
+        .unwrap_err();
     assert!(why.contains("exceeds the size limit"), "{why}");
 }
 

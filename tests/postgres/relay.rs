@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use replab_model::cluster::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
 use replab_model::vocabulary::terms::Stream;
-use replab_relay::helper::RelayHelper;
+use replab_relay::helper::{HelperStream, RelayHelper};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
@@ -58,11 +58,8 @@ fn spawn_helper(helper: &RelayHelper) -> Child {
         .unwrap();
     let input = child.stdin.take().unwrap();
     let output = child.stdout.take().unwrap();
-    drop(
-        helper
-            .spawn_control_task(async { Ok(tokio::io::join(output, input)) })
-            .unwrap(),
-    );
+    let stream: HelperStream = tokio::io::join(Box::pin(output), Box::pin(input));
+    drop(helper.spawn_control_task(Box::pin(async { Ok(stream) })).unwrap());
     child
 }
 

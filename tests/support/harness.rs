@@ -29,7 +29,7 @@ use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
 use replab_runtime::process::{ProcessRuntime, Programs};
 use replab_runtime::{AnyRuntime, NodeJob, NodePath, owner};
 use rustix::process::{Pid, Signal};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::interval;
 
 use super::engine_proxy::EngineProxy;
 use super::env::{Backend, TestEnv};
@@ -297,7 +297,7 @@ impl Harness {
 
     /// Processes messages until the probe returns a value.
     pub async fn until<T>(&mut self, what: &str, probe: impl Fn(Model) -> Option<T>) -> T {
-        self.until_lab(what, |lab| probe(lab.first_group())).await
+        self.until_within(DEADLINE, what, |lab| probe(lab.first_group())).await
     }
 
     /// The same for a probe of all groups.
@@ -307,29 +307,30 @@ impl Harness {
 
     /// The same with a deadline of its own.
     pub async fn until_within<T>(&mut self, limit: Duration, what: &str, probe: impl Fn(&Lab) -> Option<T>) -> T {
-        let end = Instant::now() + limit;
-        let mut clock = interval(TICK);
-        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            if let Some(found) = probe(&self.session.lab) {
-                return found;
-            }
-            assert!(
-                Instant::now() < end,
-                "timed out waiting for {what}\n{}\n{:?}",
-                self.journal(),
-                self.session.lab.status()
-            );
-            tokio::select! {
-                _ = self.session.handle_next_messages() => {}
-                _ = clock.tick() => self.session.handle_message(Msg::Tick),
-            }
-        }
+        let mut found = None;
+        let mut is_found = |lab: &Lab| {
+            found = probe(lab);
+            found.is_some()
+        };
+        self.run_until(limit, what, &mut is_found).await;
+        found.unwrap()
+    }
+
+    /// This isn't generic, because hundreds of callers would each compile their own copy.
+    async fn run_until(&mut self, limit: Duration, what: &str, holds: &mut dyn FnMut(&Lab) -> bool) {
+        let has_held = self.session.run_until(Some(limit), holds).await;
+        assert!(
+            has_held,
+            "timed out waiting for {what}\n{}\n{:?}",
+            self.journal(),
+            self.session.lab.status()
+        );
     }
 
     /// The same for a condition.
     pub async fn until_true(&mut self, what: &str, holds: impl Fn(Model) -> bool) {
-        self.until(what, |m| holds(m).then_some(())).await;
+        self.run_until(DEADLINE, what, &mut |lab| holds(lab.first_group()))
+            .await;
     }
 
     pub async fn until_entry(&mut self, kind: EntryKind, tone: Tone) {

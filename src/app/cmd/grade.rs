@@ -159,7 +159,7 @@ fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, 
         .map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
 
     let started = Instant::now();
-    let replayed = replay_hand_in(&bytes, || started.elapsed() > REPLAY_TIMEOUT);
+    let replayed = replay_hand_in(&bytes, &|| started.elapsed() > REPLAY_TIMEOUT);
     let mut played = replayed
         .ok_or_else(|| file.describe_other_file(&bytes))?
         .map_err(|why| skip(path, true, why))?;

@@ -177,7 +177,7 @@ fn start_hand_in(spec: &mut LabSpec, lesson: &str, student: &str, out: &Path) ->
 fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
     let mut name = file.path.display().to_string();
     let bytes = file.read().wrap_err_with(|| format!("can't read the hand-in {name}"))?;
-    let played = match replay_hand_in(&bytes, || false) {
+    let played = match replay_hand_in(&bytes, &|| false) {
         Some(Ok(played)) if played.hand_in.name != normalize_name(student) => {
             bail!(
                 "your work is lost: {name} was overwritten with {}'s hand-in",

@@ -11,8 +11,8 @@ use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt as _;
-use replab_relay::helper::RelayHelper;
-use tokio::io::{AsyncRead, AsyncWrite, join};
+use replab_relay::helper::{HelperStream, RelayHelper};
+use tokio::io::join;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::io::StreamReader;
@@ -176,7 +176,7 @@ impl Supervisor {
             let _ = report.send(outcome);
             stream.map_err(|err| io::Error::other(err.why))
         };
-        let mut control_task = self.helper.spawn_control_task(stream).failed(OPERATION)?;
+        let mut control_task = self.helper.spawn_control_task(Box::pin(stream)).failed(OPERATION)?;
         attached.await.failed(OPERATION)??;
         container.start().await?;
 
@@ -262,10 +262,7 @@ impl Supervisor {
 
 /// Attaches to a container's standard input and output. Detaching by keys is off, because some engines look for the
 /// keys in any stream.
-async fn attach_to_stdio(
-    engine: &Engine,
-    container_id: &str,
-) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+async fn attach_to_stdio(engine: &Engine, container_id: &str) -> Result<HelperStream> {
     let options = AttachContainerOptionsBuilder::new()
         .stdin(true)
         .stdout(true)
@@ -284,5 +281,5 @@ async fn attach_to_stdio(
         Ok(_) => None,
         Err(error) => Some(Err(io::Error::other(error))),
     });
-    Ok(join(StreamReader::new(Box::pin(bytes)), input))
+    Ok(join(Box::pin(StreamReader::new(bytes)), input))
 }
