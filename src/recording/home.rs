@@ -48,17 +48,3 @@ fn replace_directory(text: &str, path: &str) -> String {
     }
     replaced
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_whole_directory_is_hidden() {
-        let home = Home::new(["/home/ann/", "/usr/home/ann", "/"].map(Path::new));
-        assert_eq!(
-            home.hide("'/home/ann/a' /usr/home/ann/b /home/anna /home/ann"),
-            "'~/a' ~/b /home/anna ~"
-        );
-    }
-}

@@ -15,7 +15,7 @@ use crate::{ChainLink, ChunkLocation, Header, RecordingError, compress, decompre
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
 /// With a full journal and full logs, a keyframe takes hundreds of kilobytes, so their total size is limited too.
-pub(crate) const MAX_KEYFRAME_BYTES: usize = 32 * 1024 * 1024;
+pub const MAX_KEYFRAME_BYTES: usize = 32 * 1024 * 1024;
 /// The initial number of chunks between two keyframes.
 const INITIAL_SPACING: usize = 8;
 /// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
@@ -73,7 +73,7 @@ pub struct RecordingIndex {
     pub valid_len: usize,
     /// Positions to jump to, oldest first.
     pub marks: Vec<Mark>,
-    pub(super) chunks: Vec<ChunkLocation>,
+    pub chunks: Vec<ChunkLocation>,
     keyframes: Vec<Keyframe>,
     /// How often every other keyframe was dropped.
     thinned: u32,

@@ -275,6 +275,3 @@ fn decompress_at_most(bytes: &[u8], limit: u64) -> std::io::Result<(Vec<u8>, usi
     let unread = decoder.into_inner().into_inner();
     Ok((text, bytes.len() - unread.len()))
 }
-
-#[cfg(test)]
-mod tests;

@@ -27,13 +27,13 @@ pub mod recipes;
 pub mod regular_file;
 pub mod released;
 mod schema;
-mod settings;
+pub mod settings;
 mod spanned;
 mod steps;
 mod student_copy;
 mod table;
 mod tree;
-mod vars;
+pub mod vars;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
@@ -353,93 +353,4 @@ fn read(path: &Path, what: &str) -> Result<String, LoadError> {
 pub fn matches_name(file: &str, name: &str) -> bool {
     let (number, words) = file.split_at(2);
     file == name || &words[1..] == name || (name.len() <= 2 && name.parse::<u32>().ok() == number.parse().ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use replab_model::lessons::script::StepKind;
-
-    use super::*;
-
-    #[test]
-    fn every_shipped_lesson_is_valid_and_found_by_its_number() {
-        for (name, text) in SHIPPED {
-            let lesson = load(&name[..2]).unwrap_or_else(|e| panic!("{name}: {e}"));
-            assert_eq!(lesson.script.name, *name);
-            // Typing real commands takes longer than pressing keys.
-            let limit = if text.contains("'shell ") { 20 } else { 12 };
-            assert!(
-                lesson.minutes.is_some_and(|minutes| minutes <= limit),
-                "{name} is too long for a class"
-            );
-            assert!(load(&name[3..]).is_ok());
-        }
-
-        assert!(load("no-such").is_err());
-        assert!(
-            load("/dev/zero")
-                .unwrap_err()
-                .to_string()
-                .contains("a device, not a regular file")
-        );
-        let missing = load("/no/such.toml").unwrap_err().to_string();
-        assert!(missing.starts_with("/no/such.toml: No such file"), "{missing}");
-        assert!(
-            load("sync-block")
-                .unwrap_err()
-                .to_string()
-                .contains("did you mean `sync-blocks`")
-        );
-    }
-
-    #[test]
-    fn steps_depend_on_postgres_version() {
-        let ask = |which: &str, answer: u32| {
-            format!(
-                "[[step]]\n{which}\nask = \"When?\"\nchoices = [\"a\", \"b\"]\nanswer = {answer}\nwhy = \"{which}\"\n"
-            )
-        };
-        let say = "[[step]]\nsay = \"All\"\n";
-        let text = [
-            "title = \"T\"\nsummary = \"S\"\n",
-            &ask("until = 18", 1),
-            &ask("since = 19", 2),
-            say,
-        ]
-        .concat();
-
-        for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::parse_scenario(
-                "t",
-                &text,
-                Edition {
-                    major,
-                    ..Edition::default()
-                },
-                Consent::Withheld,
-            )
-            .0
-            .unwrap();
-            assert!(lesson.by_version.keys().eq(&[18, 19]));
-            let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
-            let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {
-                panic!("{major}: {kinds:?}");
-            };
-            assert_eq!(question.answer, answer, "{major}");
-        }
-    }
-
-    #[test]
-    fn every_lesson_file_is_embedded() {
-        let here: Vec<String> = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"))
-            .unwrap()
-            .map(|e| e.unwrap().file_name().to_string_lossy().replace(".toml", ""))
-            .collect();
-        for file in here {
-            assert!(
-                SHIPPED.iter().any(|(name, _)| *name == file),
-                "scenarios/{file}.toml is not embedded"
-            );
-        }
-    }
 }

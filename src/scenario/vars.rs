@@ -15,7 +15,7 @@ const VARS_MAX: usize = 100;
 /// A text with its variables replaced may have no more bytes than this.
 const MAX_EXPANDED_LEN: usize = 64 * 1024;
 
-pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
+pub(crate) fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
     let Some(vars) = file.table("vars") else {
         return Vars::new();
     };
@@ -39,7 +39,7 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
 }
 
 /// Reports an error if the value of a variable names another one.
-pub fn refuse_nested_variable(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
+pub(crate) fn refuse_nested_variable(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
     if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
         reader.error(
             span.clone(),
@@ -82,20 +82,5 @@ fn unknown_variable_message(name: &str, vars: &Vars) -> String {
         Some(near) => format!("there is no variable `{name:.30}`; did you mean `{near}`?"),
         None if names.is_empty() => format!("there is no variable `{name:.30}`; define it in [vars]"),
         None => format!("there is no variable `{name:.30}`; defined: {}", names.join(", ")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn variables_are_expanded() {
-        let vars = Vars::from([("n".into(), "3".into()), ("node".into(), "s1".into())]);
-        assert_eq!(expand("kill ${node} ${n}", &vars).as_deref(), Ok("kill s1 3"));
-        assert_eq!(expand("DO $$ $${n} $$", &vars).as_deref(), Ok("DO $$ ${n} $$"));
-        assert_eq!(expand("plain $1", &vars).as_deref(), Ok("plain $1"));
-        assert!(expand("${nod}", &vars).unwrap_err().1.contains("did you mean `node`"));
-        assert!(expand("${node", &vars).is_err());
     }
 }

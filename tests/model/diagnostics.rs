@@ -186,14 +186,19 @@ fn large_files_get_few_diagnostics() {
 #[test]
 fn schema_accepts_valid_and_rejects_invalid_files() {
     let schema = lesson_json_schema();
-    let validator = jsonschema::draft7::new(&schema).expect("a schema for editors of TOML, which know no later draft");
-    let json = |text: &str| toml::from_str::<serde_json::Value>(text).unwrap();
+    // Editors of TOML know no later draft.
+    assert_eq!(schema["$schema"], "http://json-schema.org/draft-07/schema#");
+    let mut compiler = boon::Compiler::new();
+    compiler.add_resource("urn:lesson", schema).unwrap();
+    let mut schemas = boon::Schemas::new();
+    let lesson = compiler.compile("urn:lesson", &mut schemas).unwrap();
+    let validate = |text: &str| {
+        let json: serde_json::Value = toml::from_str(text).unwrap();
+        schemas.validate(&json, lesson).map_err(|why| format!("{why:#}"))
+    };
+
     for (name, text) in SHIPPED.iter().chain(&[("full", FULL)]) {
-        let errors: Vec<String> = validator
-            .iter_errors(&json(text))
-            .map(|e| format!("{}: {e}", e.instance_path()))
-            .collect();
-        assert!(errors.is_empty(), "{name}: {errors:#?}");
+        assert_eq!(validate(text), Ok(()), "{name}");
     }
 
     let head = "title = \"T\"\nsummary = \"S\"\n";
@@ -207,7 +212,7 @@ fn schema_accepts_valid_and_rejects_invalid_files() {
         format!("{head}[writer]\ncommit = \"sometimes\"\n"),
         format!("{head}[[step]]\nsql = \"x\"\non = \"p\"\nbackground = true\n"),
     ] {
-        assert!(!validator.is_valid(&json(&wrong)), "accepted: {wrong}");
+        assert!(validate(&wrong).is_err(), "accepted: {wrong}");
         assert!(parse("x", &wrong).is_err(), "read: {wrong}");
     }
 }

@@ -1,19 +1,27 @@
 //! Tests of writing, reading, corrupting and seeking recordings, without a server.
 
-use keyframes::RecordingSource as _;
+mod as_scenario;
+
+use std::io::Write as _;
+use std::path::Path;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use proptest::prelude::*;
 use replab_model::cluster::command::{Command, CommandOrigin, LabCommand};
-use replab_model::cluster::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
+use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::rules::Rules;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{Lab, NodeName, OpId, update};
+use replab_model::{Lab, NodeName, OpId, Stamp, update};
+use replab_recording::keyframes::{MAX_KEYFRAME_BYTES, RecordingSource as _};
+use replab_recording::{
+    ChainLink, ChunkLocation, FORMAT, Header, Home, RecordingChunk, RecordingError, RecordingIndex, RecordingPlayer,
+    encode_header, read_header,
+};
 
-use crate::keyframes::MAX_KEYFRAME_BYTES;
-use crate::*;
-
-pub(super) fn lab_config(standbys: u32) -> LabConfig {
+fn lab_config(standbys: u32) -> LabConfig {
     LabConfig {
         lab: "lab".into(),
         runtime: "fake".into(),
@@ -27,7 +35,7 @@ pub(super) fn lab_config(standbys: u32) -> LabConfig {
     }
 }
 
-pub(super) fn brought_up_message(id: u64) -> Msg {
+fn brought_up_message(id: u64) -> Msg {
     let up = OpOutput::BroughtUp {
         ms: 500,
         postgres: "18.6".into(),
@@ -218,7 +226,8 @@ fn a_day_keeps_few_keyframes() {
 #[test]
 fn large_keyframes_are_thinned_by_their_size() {
     let mut model = Lab::default();
-    model.shared.phase = (0..50_000_u32).map(|n| crate::digest(&n.to_le_bytes())).collect();
+    let mut rng = fastrand::Rng::with_seed(1);
+    model.shared.phase = (0..1_600_000).map(|_| rng.digit(16)).collect();
     let mut index = RecordingIndex::new(Header::default());
     index.start_chunk(&model);
     let one = index.keyframe_bytes();
@@ -237,14 +246,15 @@ fn large_keyframes_are_thinned_by_their_size() {
     }
 }
 
+fn gzip(text: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text).unwrap();
+    encoder.finish().unwrap()
+}
+
 #[test]
 fn foreign_and_newer_files_are_refused() {
-    for bytes in [
-        &b""[..],
-        b"hello",
-        &compress(b"hello", Compression::fast()),
-        &compress(b"{}", Compression::fast()),
-    ] {
+    for bytes in [&b""[..], b"hello", &gzip(b"hello"), &gzip(b"{}")] {
         assert_eq!(read_header(bytes).unwrap_err(), RecordingError::Foreign);
     }
 
@@ -374,4 +384,13 @@ fn truncation_between_chunks_is_detected() {
     let last = split_gzip_members(&intact).pop().unwrap().len();
     let (cut, _) = RecordingIndex::load(&intact[..intact.len() - last]).unwrap();
     assert!(cut.damage.is_some());
+}
+
+#[test]
+fn only_the_whole_directory_is_hidden() {
+    let home = Home::new(["/home/ann/", "/usr/home/ann", "/"].map(Path::new));
+    assert_eq!(
+        home.hide("'/home/ann/a' /usr/home/ann/b /home/anna /home/ann"),
+        "'~/a' ~/b /home/anna ~"
+    );
 }
