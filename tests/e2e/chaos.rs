@@ -152,7 +152,7 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_seed_passes_as_processes() {
     seeds_pass(Backend::Process, &["8"]);
 }

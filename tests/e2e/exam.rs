@@ -79,7 +79,7 @@ fn with(report: &ExamReport, grade: Grade) -> String {
     names.join(" ")
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn resent_commit_is_detected_and_confirmed_by_sql() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

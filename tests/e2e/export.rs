@@ -71,7 +71,7 @@ fn rows(buffer: &Buffer) -> Vec<String> {
     .collect()
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn animation_matches_last_screen_and_duration() {
     let dir = tempfile::tempdir().unwrap();
     let recording = stdout_of_success(&replab(&["export", LESSON, "--cast", "-"], dir.path()));
@@ -158,7 +158,7 @@ fn legacy_animation_has_the_same_frames() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn page_export_errors_give_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     let (_, recording) = replab_recording::shipped::find_shipped_recording(LESSON).unwrap();

@@ -35,7 +35,7 @@ fn read_only_clean_leaves_a_kept_lab_running() {
     assert!(cleaned.0 == 0 && !is_running(), "{cleaned:?}");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn run_warns_of_lab_options_unless_it_starts_the_lab() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -108,7 +108,7 @@ fn viewers_leave_files_for_the_lab(ulimit: &str) {
 }
 
 /// The usual limit of macOS.
-#[lab_test]
+#[lab_test(ci)]
 fn viewers_leave_files_for_the_lab_under_a_soft_limit_of_256() {
     viewers_leave_files_for_the_lab("ulimit -S -n 256");
 }

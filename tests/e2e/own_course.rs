@@ -74,7 +74,7 @@ fn the_new_lesson_plays_as_it_is() {
     assert_prints(&env, &["play", "mine.toml", "--headless"], 0, " 0 failed");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_course_is_no_consent_to_its_shell_steps() {
     let env = TestEnv::prepared(Backend::Process);
     let marker = env.path().join("ran");

@@ -126,7 +126,7 @@ fn doctor_with_only_own_programs(env: &TestEnv) -> Output {
 }
 
 /// The programs are scripts that only print a version, and the "Python" fails its imports unless it has the driver.
-#[lab_test]
+#[lab_test(ci)]
 fn installed_patroni_is_used_only_if_it_can_reach_etcd() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

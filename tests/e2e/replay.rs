@@ -30,7 +30,7 @@ fn clock(screen: &str, word: &str) -> Option<u64> {
 
 /// There and back: the clock and the LSNs go back while the lab continues, no action runs in the past, and `t` returns
 /// to now.
-#[lab_test]
+#[lab_test(ci)]
 fn a_live_lab_is_rewound_and_resumed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -245,7 +245,7 @@ fn control_sequences_in_recordings_are_escaped() {
 }
 
 /// One of format 1 among the kept ones is listed, shown and exported, and its file stays as it is.
-#[lab_test]
+#[lab_test(ci)]
 fn saved_format_1_recording_is_shown() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = env.dirs().state.join("recordings");

@@ -587,7 +587,7 @@ fn html_report_is_self_contained() {
 }
 
 /// The whole program, on a recording of a real run: all four forms at once.
-#[lab_test]
+#[lab_test(ci)]
 fn replay_writes_every_format() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = tempfile::tempdir().unwrap();

@@ -132,7 +132,7 @@ pub fn output(env: &TestEnv, words: &[&str]) -> String {
     String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned()
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn viewers_get_no_presenter_data() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

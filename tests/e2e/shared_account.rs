@@ -32,7 +32,7 @@ fn hand_in_of(env: &TestEnv, student: &str) -> Option<(String, ReplayedHandIn)> 
     })
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn hand_in_survives_a_classmate_who_takes_its_name() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -68,7 +68,7 @@ fn hand_in_survives_a_classmate_who_takes_its_name() {
     assert_eq!(hand_in_of(&env, "Ben").unwrap().0, out);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn notes_stay_with_their_class_and_a_lab_shows_its_id() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

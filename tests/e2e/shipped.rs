@@ -22,7 +22,7 @@ fn output_text(output: &Output) -> String {
     )
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let listed = output_text(&replab(&env, &["list"]));

@@ -103,7 +103,7 @@ fn test_suite_gets_a_plain_server_with_a_standby() {
     assert!(env.lab_dirs_are_empty());
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn documented_example_reads_stale_data_from_a_paused_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

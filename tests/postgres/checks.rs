@@ -49,7 +49,7 @@ fn run_in_docker(major: u32) {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn checks_are_safe_to_run_in_production() {
     if !Backend::Process.is_available() {
         return;

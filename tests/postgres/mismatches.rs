@@ -46,7 +46,7 @@ fn seed_3_in_docker() {
     assert_no_mismatch(Backend::Docker(18), 3);
 }
 
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn injected_mismatches_are_detected() {
     crate::oracle::injected::injected_mismatches_are_detected().await;
 }

@@ -131,7 +131,7 @@ fn shell_with_ports() -> Command {
     shell
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn standbys_are_built_and_survive_a_failover() {
     tell_here(FAILOVER);
 }

@@ -131,7 +131,7 @@ const ALARM_ONLY_IF_DISCONNECTED: &str = "sql p CREATE OR REPLACE FUNCTION secon
     RETURN CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 0 ELSE 99 END";
 
 cases! {
-    local_commits_are_refused_until_they_are_undone [as_processes: Quick, in_docker_18: Extended]: "73" "lock" 1,
+    local_commits_are_refused_until_they_are_undone [as_processes: Ci, in_docker_18: Extended]: "73" "lock" 1,
         [set!("p", "synchronous_commit = local"), "p$ pg_ctl restart"] => Refused(CommitUnprotected, "local"),
         [set!("p", "synchronous_commit = remote_write")] => Refused(CommitUnprotected, "remote_write"),
         [set!("p", "synchronous_commit = remote_apply")] => Accepted;

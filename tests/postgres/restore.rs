@@ -12,7 +12,7 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, result_of};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
-    dropped_table_comes_back_beside_the_cluster [as_processes: Quick, in_docker_18: Extended];
+    dropped_table_comes_back_beside_the_cluster [as_processes: Ci, in_docker_18: Extended];
     each_kind_of_target_stops_where_it_says [as_processes: Short];
     unreachable_targets_leave_no_node;
     copy_that_archives_misleads_the_next_restore;

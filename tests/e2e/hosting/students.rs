@@ -6,12 +6,12 @@ use std::process::Command;
 use crate::support::hosting::{output_of, repository_file};
 use crate::support::skip::require;
 
-#[lab_test]
+#[lab_test(ci)]
 fn student_lists_give_the_right_accounts() {
     run_python_tests(&["test_students", "test_enrolment"]);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn the_hub_refuses_only_a_course_that_seats_cannot_play() {
     run_python_tests(&["test_course"]);
 }

@@ -250,7 +250,7 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
 }
 
 /// The variables of a seat in a hosted class.
-#[lab_test]
+#[lab_test(ci)]
 fn lessons_from_the_start_screen_are_handed_in_automatically() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -344,7 +344,7 @@ fn a_drill_is_graded_by_the_variant_of_its_seed() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_students_copy_resumes_into_another_hand_in_of_the_same_attempt() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -40,7 +40,7 @@ fn report(env: &TestEnv) -> ExamReport {
     serde_json::from_slice(&fs::read(env.path().join("exam.json")).unwrap()).unwrap()
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -55,7 +55,7 @@ fn assert_refused(env: &TestEnv, file: &str, message: &str) {
     assert!(env.lab_dirs_are_empty());
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

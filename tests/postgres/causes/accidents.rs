@@ -14,7 +14,7 @@ use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, finding, result_of};
 
 everywhere! { WriterPlan::default();
-    standby_that_was_a_primary_has_diverged [as_processes: Quick];
+    standby_that_was_a_primary_has_diverged [as_processes: Ci];
     switchover_after_a_restore_in_place_leaves_one_primary;
     restore_without_a_label_does_not_take_the_clients;
     restore_over_a_standby_does_not_take_the_clients;

@@ -164,8 +164,8 @@ fn every_row_is_provoked() {
 }
 
 cases! {
-    hba_no_entry [as_processes: Quick]: "hba-no-entry" on "s1", fault_of(STALE_REPLICA, "hba-no-entry");
-    unknown_setting [as_processes: Quick]: "unknown-setting" on "s1", fault_of(HANGING_COMMITS, "unknown-setting");
+    hba_no_entry [as_processes: Ci]: "hba-no-entry" on "s1", fault_of(STALE_REPLICA, "hba-no-entry");
+    unknown_setting [as_processes: Ci]: "unknown-setting" on "s1", fault_of(HANGING_COMMITS, "unknown-setting");
     hba_reject: "hba-reject" on "s1",
         run(&["shell p sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
     wrong_password: "wrong-password" on "s1", fault_of(STALE_REPLICA, "wrong-password");

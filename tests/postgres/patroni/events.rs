@@ -14,7 +14,7 @@ use super::{
 use crate::support::harness::Harness;
 use crate::support::patroni::INSTALLED;
 
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn patroni_replaces_a_dead_leader() {
     run(INSTALLED, 1, skipped_lease_shortens_the_failover).await;
 }

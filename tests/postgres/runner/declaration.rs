@@ -13,6 +13,8 @@ use crate::support::lessons;
 pub enum Tier {
     /// In `cargo test`.
     Quick,
+    /// Like `Short`, and in `.ci/run` too. It is about a side subject, and would slow `cargo test` down.
+    Ci,
     /// In the short check, and in the extended suite.
     Short,
     /// In the extended suite.
@@ -54,6 +56,10 @@ impl Declaration {
     pub const fn tier(mut self, tier: Tier) -> Self {
         self.tier = tier;
         self
+    }
+
+    pub const fn ci(self) -> Self {
+        self.tier(Tier::Ci)
     }
 
     pub const fn short(self) -> Self {

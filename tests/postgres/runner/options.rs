@@ -24,6 +24,9 @@ pub struct Options {
     /// Writes how long each test took to tests/postgres/durations.txt.
     #[arg(long)]
     pub save_durations: bool,
+    /// Runs the part of --short that .ci/run adds to `cargo test`.
+    #[arg(long, conflicts_with_all = ["short", "extended"])]
+    ci: bool,
     /// Runs the tests that the short check adds to `cargo test`.
     #[arg(long, conflicts_with = "extended")]
     short: bool,
@@ -47,7 +50,7 @@ pub struct Options {
 impl Options {
     /// Whether this is the short check or the extended suite, and not a plain `cargo test`.
     pub fn is_slow_suite(&self) -> bool {
-        self.short || self.extended
+        self.ci || self.short || self.extended
     }
 
     pub fn max_tests_at_once(&self) -> Option<usize> {
@@ -83,15 +86,17 @@ impl Options {
 
     fn tiers(&self) -> RangeInclusive<Tier> {
         if self.all_combinations {
-            Tier::Short..=Tier::Nightly
+            Tier::Ci..=Tier::Nightly
         } else if self.extended {
-            Tier::Short..=Tier::Extended
+            Tier::Ci..=Tier::Extended
         } else if self.short {
-            Tier::Short..=Tier::Short
+            Tier::Ci..=Tier::Short
+        } else if self.ci {
+            Tier::Ci..=Tier::Ci
         } else if self.libtest.include_ignored {
             Tier::Quick..=Tier::Manual
         } else if self.libtest.ignored {
-            Tier::Short..=Tier::Manual
+            Tier::Ci..=Tier::Manual
         } else {
             Tier::Quick..=Tier::Quick
         }

@@ -18,7 +18,14 @@ fn select(command_line: &str, tests: Vec<Test>) -> Result<Vec<Test>, String> {
 
 /// Selects from one test for each tier, which is named after it. None if the command line is refused.
 fn select_samples(command_line: &str) -> Option<String> {
-    let tiers = [Tier::Quick, Tier::Short, Tier::Extended, Tier::Nightly, Tier::Manual];
+    let tiers = [
+        Tier::Quick,
+        Tier::Ci,
+        Tier::Short,
+        Tier::Extended,
+        Tier::Nightly,
+        Tier::Manual,
+    ];
     let samples = tiers.map(|tier| Test::new(format!("{tier:?}"), Declaration::of(tier), || {}));
     let selected = select(command_line, samples.into()).ok()?;
     let names: Vec<_> = selected.into_iter().map(|test| test.name).collect();
@@ -30,20 +37,21 @@ fn options_select_their_tiers() {
     for (command_line, expected) in [
         ("", Some("Quick")),
         ("Short", Some("")),
-        ("--short", Some("Short")),
-        ("--short --add", Some("Short")),
-        ("--short --add t", Some("Extended Short")),
+        ("--ci", Some("Ci")),
+        ("--short", Some("Ci Short")),
+        ("--short --add", Some("Ci Short")),
+        ("--short --add t", Some("Ci Extended Short")),
         ("--short --add Extended typo", None),
-        ("--extended", Some("Extended Short")),
-        ("--extended --skip Sh", Some("Extended")),
+        ("--extended", Some("Ci Extended Short")),
+        ("--extended --skip Sh", Some("Ci Extended")),
         ("--extended Short Nightly", None),
-        ("--extended --all-combinations", Some("Extended Nightly Short")),
-        ("--extended --all-combinations --shard 1/2", Some("Extended Short")),
-        ("--extended --all-combinations --shard 2/2", Some("Nightly")),
+        ("--extended --all-combinations", Some("Ci Extended Nightly Short")),
+        ("--extended --all-combinations --shard 1/2", Some("Ci Nightly")),
+        ("--extended --all-combinations --shard 2/2", Some("Extended Short")),
         ("--extended --shard 0/3", None),
         ("--extended --shard 4/3", None),
         ("--extended --shard 3", None),
-        ("--ignored", Some("Extended Manual Nightly Short")),
+        ("--ignored", Some("Ci Extended Manual Nightly Short")),
         ("--include-ignored Qui Man", Some("Manual Quick")),
     ] {
         assert_eq!(select_samples(command_line).as_deref(), expected, "{command_line}");
