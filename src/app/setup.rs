@@ -206,9 +206,12 @@ pub async fn find_runtime(
     }
 
     if let Some(engine) = engine_without_image {
-        match try_docker(&required, &engine, &lab, || Pull::Required, probes).await {
+        match try_docker(&required, &engine, &lab, || pull.as_last_resort(), probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
-            Ok(None) => {}
+            Ok(None) => tried.insert(
+                0,
+                "  docker: the pull failed; `replab doctor` says how to get the image".to_owned(),
+            ),
             Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
         }
     }

@@ -48,6 +48,14 @@ impl Pull {
             Ok(_) => Self::Preferred,
         }
     }
+
+    /// What the lab does once local binaries have failed too. It doesn't repeat a pull that has only just failed.
+    pub(super) fn as_last_resort(self) -> Self {
+        match self {
+            Self::Preferred => Self::Postponed,
+            Self::Postponed | Self::Required => Self::Required,
+        }
+    }
 }
 
 /// The engine's image, if it has one. Fails if the engine or the image doesn't suit the lab.

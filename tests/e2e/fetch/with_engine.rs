@@ -63,3 +63,14 @@ fn a_lab_without_a_screen_fetches_before_it_pulls() {
     assert!(output.status.success(), "{}", output_text(&output));
     assert_eq!((engine.pulls(), fetched(&env)), (0, 1));
 }
+
+#[lab_test]
+fn declining_homebrew_after_a_failed_pull_does_not_pull_again() {
+    let Some(env) = bare_env_with("brew", BREW) else { return };
+    let engine = EmptyEngine::start();
+    let mut terminal = start(&env, &engine, &["up"]);
+    terminal.until_text("[Y/n]");
+    terminal.keys("n\r");
+
+    assert_eq!((terminal.exit(), engine.pulls()), (4, 1));
+}
