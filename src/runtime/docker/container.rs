@@ -233,17 +233,23 @@ impl Container {
     /// Removes the container, running or not, with its anonymous volumes; succeeds if it is gone.
     pub(super) async fn remove(&self) -> Result<()> {
         let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
-        let is_being_removed = |state: ContainerState| state.status == Some(ContainerStateStatusEnum::REMOVING);
         match self.docker.remove_container(&self.id, Some(options)).await {
-            // Docker reports a conflict while an earlier request is removing it, even if its state is still "running".
-            Err(err) if http_status(&err) == Some(409) && self.wait_until_removed(REMOVAL_TIMEOUT).await => Ok(()),
-            // Another program is removing it: wait, so that it is gone afterwards.
-            Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_being_removed) => {
+            Err(err) if self.is_being_removed(&err).await => {
                 self.wait_until_removed(REMOVAL_TIMEOUT).await;
-                Ok(())
+                match self.inspect_id_and_labels().await? {
+                    Some(_) => Err(err.to_runtime_error(&self.what)),
+                    None => Ok(()),
+                }
             }
             removed => none_if_not_found(removed, &self.what).map(drop),
         }
+    }
+
+    /// Whether a removal was refused because of an earlier one. Docker reports that as a conflict, while the container's
+    /// state may still be "running".
+    async fn is_being_removed(&self, refusal: &Error) -> bool {
+        let is_removing = |state: ContainerState| state.status == Some(ContainerStateStatusEnum::REMOVING);
+        http_status(refusal) == Some(409) || (is_refusal(refusal) && self.state().await.is_ok_and(is_removing))
     }
 
     /// Removes the container by its exact id if `labels_match` accepts its labels; returns whether it did.
@@ -286,21 +292,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn removal_waits_for_an_earlier_one() {
-        let engine = ScriptedEngine::new(vec![
-            (
-                "DELETE",
-                "/containers/c1",
-                409,
-                br#"{"message":"in progress"}"#.to_vec(),
-            ),
-            ("POST", "/wait", 200, br#"{"StatusCode":137}"#.to_vec()),
-        ]);
-        super::Container::new(&engine.docker, "c1", "remove")
-            .remove()
-            .await
-            .unwrap();
-        assert_eq!(engine.received_requests().len(), 2);
+    async fn removal_during_an_earlier_one_succeeds_only_if_the_container_is_gone() {
+        for (status_afterwards, is_gone) in [(404, true), (200, false)] {
+            let engine = ScriptedEngine::new(vec![
+                (
+                    "DELETE",
+                    "/containers/c1",
+                    409,
+                    br#"{"message":"in progress"}"#.to_vec(),
+                ),
+                ("POST", "/wait", 200, br#"{"StatusCode":137}"#.to_vec()),
+                (
+                    "GET",
+                    "/containers/c1/json",
+                    status_afterwards,
+                    br#"{"message":""}"#.to_vec(),
+                ),
+            ]);
+            assert_eq!(engine.container().remove().await.is_ok(), is_gone);
+        }
     }
 
     const RUNNING: &str = r#"{"Running":true,"Paused":false}"#;
