@@ -229,6 +229,7 @@ pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult 
     lab.clients.configs.lock().await.clear();
     // The changes of a cancelled comparison go away with the nodes, and mustn't be reverted on the new ones.
     lock_ignoring_poison(&lab.comparison).take();
+    lab.subscriptions.forget_pending_changes();
     lab.runtime.destroy_nodes().await?;
     archive::store::empty(lab).await?;
     for name in &names {

@@ -33,6 +33,12 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
+    /// Forgets what a failover or a rejoin had yet to do when a reset cancelled it.
+    pub fn forget_pending_changes(&self) {
+        lock_ignoring_poison(&self.moved_without_slot).clear();
+        lock_ignoring_poison(&self.held_slot_sync).clear();
+    }
+
     pub fn all(&self) -> Vec<ResolvedSubscription> {
         lock_ignoring_poison(&self.placed).clone()
     }
