@@ -106,12 +106,17 @@ async fn forward_container_log(
     cursor: &mut LogCursor,
 ) {
     cursor.begin_stream();
+    let tail = if cursor.latest.is_empty() {
+        "all".to_owned()
+    } else {
+        TAIL_LINES.to_string()
+    };
     let options = LogsOptionsBuilder::new()
         .follow(true)
         .stdout(true)
         .stderr(true)
         .timestamps(true)
-        .tail(&TAIL_LINES.to_string())
+        .tail(&tail)
         .build();
     let mut parts = Box::pin(container.docker.logs(&container.id, Some(options)));
     let mut batch = LogBatch::default();
