@@ -19,7 +19,7 @@ use super::failure::{ErrorContext as _, error_with_hint};
 use super::forwarding::FORWARDING_TIMEOUT;
 use super::network::{self, LabNetwork};
 use super::{DockerRuntime, labels};
-use crate::{Result, RuntimeError};
+use crate::{Result, RuntimeError, lock_ignoring_poison};
 
 const OPERATION: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.
@@ -82,8 +82,9 @@ impl DockerRuntime {
             return Ok(known.clone());
         }
 
-        // If the sidecar can be used instead, a late port isn't worth waiting for.
-        let patience = if network.shared || self.can_use_sidecar().await {
+        // A late port isn't worth waiting for if the lab can use the sidecar instead, which it decides before it starts.
+        let has_started = lock_ignoring_poison(&self.prepared).is_some();
+        let patience = if network.shared || (!has_started && self.can_use_sidecar().await) {
             Duration::ZERO
         } else {
             FORWARDING_TIMEOUT
