@@ -412,8 +412,8 @@ async fn find_runtime_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mod
             common,
             mode,
             spec,
-            notice,
             info,
+            notice,
             shutdown,
         };
         // Boxed: the futures of a lab are nested too deeply for the compiler.

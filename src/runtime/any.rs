@@ -49,6 +49,7 @@ macro_rules! forward {
         }
     )*};
     ($(async fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        #[allow(clippy::elidable_lifetime_names, reason = "only some of the methods borrow arguments")]
         pub fn $name<'a>(&'a self, $($arg: $type),*) -> BoxFuture<'a, $result> {
             match self {
                 Self::Docker(runtime) => Box::pin(runtime.$name($($arg),*)),

@@ -29,7 +29,7 @@ fn missing_runtime_exits_4_with_a_hint() {
     }
 
     let in_wsl = replab(&["up", "--headless", "--runtime", "docker"], |command| {
-        no_engine(command.env("WSL_DISTRO_NAME", "Ubuntu"))
+        no_engine(command.env("WSL_DISTRO_NAME", "Ubuntu"));
     });
     assert!(in_wsl.err.contains("Docker Desktop"), "{}", in_wsl.err);
 }
