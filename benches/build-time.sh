@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# The CPU time and memory of a clean `cargo build --release` of HEAD, against another commit (default: c484044b).
+# The CPU time and memory of a clean `cargo build --release` of HEAD, against another commit (default: 02284adf).
 # Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, both builds are kept there, to compare their benchmarks.
 # Needs GNU time (`apt-get install time`).
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-baseline=${1:-c484044b}
-cpu_goal=0.87
+baseline=${1:-02284adf}
+cpu_goal=0.7
 memory_goal_gb=2.5
 
 if ! env time --version >/dev/null 2>&1; then
