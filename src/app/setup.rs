@@ -4,13 +4,12 @@
 //!
 //! Outside of `replab_runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
-use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
-use color_eyre::eyre::{Result, WrapErr, eyre};
+use color_eyre::eyre::{Result, eyre};
 use replab_pg::secret::TemplateKey;
 use replab_pg::versions::{SUPPORTED, VersionRequirement};
 use replab_recording::shipped;
@@ -30,16 +29,14 @@ pub(super) mod capacity;
 pub(super) mod failed_pull;
 mod image;
 mod requirements;
+mod search;
 pub(super) mod tools;
 mod version_gap;
 
 pub use image::Pull;
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
+pub use search::find_runtime;
 pub use version_gap::VersionGap;
-
-/// These notices fit on one line of an 80-column screen.
-const PULL_FAILED: &str = "Docker couldn't download its image, so the nodes run as processes.";
-const DOCKER_FAILED: &str = "The nodes run as processes, not in Docker. See `replab doctor`.";
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
@@ -108,127 +105,6 @@ pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> c
 /// The number of the lesson whose recording this error offers.
 pub fn offered_recording(error: &color_eyre::Report) -> Option<&'static str> {
     error.downcast_ref::<NoRuntimeError>()?.recording
-}
-
-/// Finds the requested runtime. Its checks run as tasks of `probes`, which a cancelled caller awaits so that nothing is
-/// left behind.
-pub async fn find_runtime(
-    common: &GlobalOptions,
-    needs: RuntimeNeeds,
-    probes: &TaskTracker,
-) -> Result<(AnyRuntime, RuntimeInfo)> {
-    let required = Requirements::from_options(common, needs)?;
-    let dirs = xdg_base_dirs()?;
-    capacity::check_writable(&dirs).map_err(error_with_hint)?;
-
-    let lab = owner::new_lab_id();
-    let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
-    let info = |kind, source| RuntimeInfo {
-        lab: lab.clone(),
-        kind,
-        source,
-        key: key.clone(),
-        notice: None,
-    };
-
-    let tools = match needs.patroni {
-        Some(plan) => Some(tools::find_or_fetch_all(common, plan, &dirs, &lab).await?),
-        None => None,
-    };
-
-    if needs.prefers_processes
-        && required.allows_process_runtime()
-        && let Ok(LocalPrograms::Installed(programs)) = find_local_programs(&required, &dirs)
-        && let dir = programs.dir().display().to_string()
-        && let Ok(runtime) = process_runtime(common, programs, None, &dirs, &lab).await
-    {
-        return Ok((runtime, info("process", dir)));
-    }
-
-    let mut tried = Vec::new();
-    let mut missing_major = None;
-
-    // Deciding this runs programs, and is only necessary if the image is missing.
-    let pull = LazyCell::new(|| Pull::for_lab(&required, &dirs));
-    // Its image is the last resort, if local binaries fail too.
-    let mut engine_without_image = None;
-
-    // Why a Docker that is installed or configured isn't used. Without advice: the lab works, and `doctor` has the
-    // fixes.
-    let mut fallback_reason = None;
-    if required.allows_docker() {
-        match Engine::connect().await {
-            Ok(engine) => match try_docker(&required, &engine, &lab, || *pull, probes).await {
-                Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
-                Ok(None) => engine_without_image = Some(engine),
-                Err(why) => {
-                    tried.push(describe_runtime_error("docker", &why));
-                    fallback_reason = Some(format!("not using Docker ({why})"));
-                }
-            },
-            Err(why) => {
-                tried.push(describe_runtime_error("docker", &why));
-                if !Engine::is_absent() {
-                    fallback_reason = Some("Docker isn't reachable".to_owned());
-                }
-            }
-        }
-    }
-
-    if required.allows_process_runtime() {
-        let local = find_local_programs(&required, &dirs);
-        if local.is_err() && common.postgres.is_none() {
-            missing_major = needs.min_version;
-        }
-
-        let programs = match local {
-            Ok(local) => fetch_if_necessary(local, &required, &dirs, &lab).await,
-            Err(why) => Err(why),
-        };
-        match programs {
-            Ok(programs) => {
-                let dir = programs.dir().display().to_string();
-                let mut info = info("process", dir.clone());
-                if let Some(reason) = fallback_reason {
-                    print_notice(common, &format!("{reason}; using the programs in {dir}"));
-                    info.notice = common.prefers_docker.then_some(DOCKER_FAILED);
-                } else if engine_without_image.is_some() && *pull == Pull::Preferred {
-                    info.notice = Some(PULL_FAILED);
-                }
-                match process_runtime(common, programs, tools, &dirs, &lab).await {
-                    Ok(runtime) => return Ok((runtime, info)),
-                    Err(why) if engine_without_image.is_some() => tried.push(describe_runtime_error("process", &why)),
-                    Err(why) => return Err(error_with_hint(why)),
-                }
-            }
-            Err(why) => tried.push(describe_runtime_error("process", &why)),
-        }
-    }
-
-    if let Some(engine) = engine_without_image {
-        match try_docker(&required, &engine, &lab, || pull.as_last_resort(), probes).await {
-            Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
-            Ok(None) => tried.insert(
-                0,
-                "  docker: the pull failed; `replab doctor` says how to get the image".to_owned(),
-            ),
-            Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
-        }
-    }
-
-    // With `missing_major`, the error's first line names the version already.
-    if missing_major.is_none()
-        && let Some(least) = needs.min_version
-    {
-        tried.push(format!("  the lesson needs PostgreSQL {least} or newer"));
-    }
-
-    let error = NoRuntimeError {
-        tried,
-        missing_major,
-        recording: None,
-    };
-    Err(error.into())
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
@@ -360,25 +236,18 @@ fn failed_download_hint(wanted: VersionRequirement, doubt: Option<String>) -> St
     }
 }
 
-/// A Docker runtime that passed its checks, and its image's name. None: there is no image, and the lab should try
-/// local binaries.
-async fn try_docker(
+/// A Docker runtime that has passed its checks.
+async fn checked_docker_runtime(
     required: &Requirements<'_>,
     engine: &Engine,
+    image: Image,
     lab: &str,
-    pull: impl FnOnce() -> Pull,
     probes: &TaskTracker,
-) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let mut image = image::find(required, engine).await?;
-    if image.is_none() {
-        image = image::download(required, engine, pull()).await?;
-    }
-    let Some(image) = image else { return Ok(None) };
+) -> Result<AnyRuntime, RuntimeError> {
     if let Some(warning) = &image.warning {
         print_notice(required.common, warning);
     }
 
-    let source = image.name.clone();
     let links = required.needs.links;
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine.clone(), image));
     let destroy = async |runtime: Box<DockerRuntime>| {
@@ -399,7 +268,7 @@ async fn try_docker(
     });
 
     let runtime = result.await.map_err(|_| aborted_check_error())??;
-    Ok(Some((AnyRuntime::Docker(runtime), source)))
+    Ok(AnyRuntime::Docker(runtime))
 }
 
 pub(super) fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {

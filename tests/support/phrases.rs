@@ -54,7 +54,7 @@ phrases! {
     "src/app/progress.rs" {
         DONE_ON = "done {}";
     }
-    "src/app/setup.rs" {
+    "src/app/setup/search.rs" {
         PULL_FAILED = "Docker couldn't download its image, so the nodes run as processes.";
         USING_PROGRAMS = "using the programs in";
     }

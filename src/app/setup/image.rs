@@ -48,14 +48,6 @@ impl Pull {
             Ok(_) => Self::Preferred,
         }
     }
-
-    /// What the lab does once local binaries have failed too. It doesn't repeat a pull that has only just failed.
-    pub(super) fn as_last_resort(self) -> Self {
-        match self {
-            Self::Preferred => Self::Postponed,
-            Self::Postponed | Self::Required => Self::Required,
-        }
-    }
 }
 
 /// The engine's image, if it has one. Fails if the engine or the image doesn't suit the lab.
@@ -77,16 +69,12 @@ pub(super) async fn find(required: &Requirements<'_>, engine: &Engine) -> Result
     required.local_image(engine).await
 }
 
-/// Gets the missing image. Returns None if the lab should try local binaries instead.
+/// Gets the missing image. Returns None if that has failed and the pull was only preferred.
 pub(super) async fn download(
     required: &Requirements<'_>,
     engine: &Engine,
     pull: Pull,
 ) -> Result<Option<Image>, RuntimeError> {
-    if pull == Pull::Postponed {
-        return Ok(None);
-    }
-
     let choice = required.image_choice();
     required.check_may_fetch(&choice)?;
     match pull_or_build_image(required, engine, &choice, pull).await {
