@@ -9,10 +9,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use replab_pg::overload;
 use replab_pg::polling::Polling;
 use replab_relay::ListenAddress;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::DockerRuntime;
 use super::container::Container;
@@ -58,7 +59,7 @@ impl DockerRuntime {
             }
         };
         tokio::select! {
-            _ = timeout(FORWARDING_TIMEOUT, listener.accept()) => {}
+            _ = overload::timeout(FORWARDING_TIMEOUT, listener.accept()) => {}
             () = connect_repeatedly => {}
         }
         Ok(())
