@@ -43,6 +43,15 @@ class Forwarder:
     holds_small_packets: bool = False
     due: dict[int, float] = field(default_factory=dict)
     listeners: dict[int, socket.socket] = field(default_factory=dict)
+    reservations: list[socket.socket] = field(default_factory=list)
+
+    def reserve_port(self) -> int:
+        """A port that stays free at both addresses. The engine only checks the target's address when it chooses one."""
+        reservation = socket.socket()
+        reservation.bind(("", 0))
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self.reservations.append(reservation)
+        return int(reservation.getsockname()[1])
 
     def update(self, ports: set[int], delay_s: float) -> None:
         """Opens those of the ports that have existed for `delay_s`, and closes all others."""

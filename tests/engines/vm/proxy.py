@@ -143,6 +143,7 @@ class Proxy:
             if self.machine.port_delay_s:
                 for [binding] in config["HostConfig"].get("PortBindings", {}).values():
                     binding["HostIp"] = HIDDEN_ADDRESS
+                    binding["HostPort"] = binding["HostPort"] or str(lab.to_containers.reserve_port())
 
         is_probe = b"pg_isready" in body
         if is_probe and not self.machine.delays_probe:
