@@ -366,3 +366,13 @@ fn docs_name_files_that_exist() {
         );
     }
 }
+
+/// Cargo ignores a profile's `strip` for a package that has an override.
+#[test]
+fn the_programs_overrides_strip_it() {
+    let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
+    for profile in ["release", "dist"] {
+        let program = &manifest["profile"][profile]["package"]["replab"];
+        assert_eq!(program["strip"].as_str(), Some("symbols"), "{profile}");
+    }
+}
