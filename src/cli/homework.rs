@@ -42,8 +42,8 @@ pub struct GradeArgs {
     /// Folders of hand-ins, including subfolders; zip files from Moodle or Canvas; or single files.
     #[arg(required = true, value_name = "FOLDER")]
     pub folders: Vec<PathBuf>,
-    /// Your lesson files. Not needed for built-in lessons. With --course, a file replaces the course's lesson with the
-    /// same title, except for hand-ins that match the course's lesson exactly.
+    /// Your lesson files. Not needed for built-in lessons. Editions of one lesson share a column, also with the
+    /// course's lesson of the same title. The first file supplies the answers and the points.
     #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
     pub lessons: Vec<String>,
     /// Which of a student's attempts at one lesson counts; default: the course's rule, or else last. With first-answer, the

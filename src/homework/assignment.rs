@@ -1,12 +1,10 @@
 //! What the teacher has assigned, and to whom.
 
-use std::collections::BTreeMap;
-
 use replab_scenario::course::{AttemptRule, DueDate, Extension};
 
 /// The terms of a lesson that counts towards the total.
 #[derive(Clone, Debug, Default)]
-pub struct Assignment {
+pub(super) struct Assignment {
     /// The title of its part of the course; None outside a course.
     pub part: Option<String>,
     pub due: Option<DueDate>,
@@ -17,8 +15,6 @@ pub struct Assignment {
 #[derive(Clone, Debug, Default)]
 pub struct GradingRules {
     pub attempt: AttemptRule,
-    /// By the heading of the lesson's column. If it is empty, every lesson counts.
-    pub assignments: BTreeMap<String, Assignment>,
     /// The login names that get a row even without a hand-in.
     pub enrolled: Vec<String>,
     pub extensions: Vec<Extension>,

@@ -12,14 +12,15 @@
 //! 2. An attempt begins with an answer, a hint or work on a task. Those that never began are ignored, unless the student
 //!    has no other.
 //! 3. Each attempt is represented by its hand-in with the most points, or the latest of those in a tie. The attempt is
-//!    *intact* unless that file is damaged, or its questions or tasks differ from the teacher's.
+//!    *intact* unless that file is damaged, or its questions or tasks differ from every known edition.
 //! 4. The `AttemptRule` chooses an attempt. `FirstAnswer` instead takes each step's earliest outcome.
 //! 5. For the points that were earned on time, the rule is applied again to what had happened by the due date.
 //!
 //! # Invariants
 //!
 //! - If a student has any hand-ins for a lesson, at least one counts. Only `FirstAnswer` counts several.
-//! - An attempt that begins after the due date can't change the points that were earned on time.
+//! - Nothing that happens after the due date lowers the points that were earned on time.
+//! - The points never exceed the maximum of the editions that the student played.
 //!
 //! # Example
 //!
@@ -43,11 +44,15 @@ pub struct AttemptPart {
     pub started: Option<Timestamp>,
     /// None if the student has only read.
     pub(super) work_began: Option<Timestamp>,
-    pub(super) is_intact: bool,
+    /// Whether its questions and tasks are those of a known edition.
+    pub(super) is_same_work: bool,
+    /// When its file breaks off; None if that is complete.
+    pub(super) damaged_at: Option<Timestamp>,
+    pub(super) max_points: u32,
     pub(super) outcomes: Vec<Outcome>,
 }
 
-/// A question or a task, by its position among the lesson's questions or tasks.
+/// A question or a task, by its position among the questions or tasks of the lesson's main edition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum GradedStep {
     Question(usize),
@@ -58,6 +63,8 @@ pub(super) enum GradedStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outcome {
     pub step: GradedStep,
+    /// The step's index in the student's own lesson.
+    pub played_step: usize,
     pub points: u32,
     pub at: Timestamp,
     pub is_carried: bool,
@@ -68,13 +75,6 @@ pub(super) struct Outcome {
 impl AttemptPart {
     pub(super) fn points_until(&self, due: Timestamp) -> u32 {
         points_until(&self.outcomes, due)
-    }
-
-    /// Whether this part ended with exactly the results that `resumed` carries.
-    pub(super) fn confirms(&self, resumed: &Self) -> bool {
-        let result = |outcome: &Outcome| (!outcome.is_doubtful).then_some((outcome.step, outcome.points));
-        let carried = resumed.outcomes.iter().filter(|outcome| outcome.is_carried);
-        self.first_lab == resumed.first_lab && carried.filter_map(result).eq(self.outcomes.iter().filter_map(result))
     }
 }
 
@@ -89,6 +89,8 @@ pub struct Score {
     /// Including late work.
     pub points: u32,
     pub points_on_time: u32,
+    /// The highest maximum of the editions that were played.
+    pub max_points: u32,
     /// The indexes of the parts that `points` come from.
     pub(super) counting_parts: BTreeSet<usize>,
     /// The points of each attempt.
@@ -100,40 +102,48 @@ pub struct Score {
 /// The score for these parts, which must be in the order in which their labs started.
 pub fn score(parts: &[&AttemptPart], due: Option<Timestamp>, rule: AttemptRule) -> Score {
     let due = due.unwrap_or(Timestamp::MAX);
-    let mut attempts = group_into_attempts(parts, due);
+    let attempts = group_into_attempts(parts, due, Timestamp::MAX);
     let Some(number) = choose(rule, &attempts, |attempt| attempt.points) else {
         return Score::default();
     };
     let mut score = Score {
         points: attempts[number].points,
         points_on_time: 0,
+        max_points: parts.iter().map(|part| part.max_points).max().unwrap_or(0),
         counting_parts: BTreeSet::from([attempts[number].part]),
         attempts: attempts.iter().map(|attempt| attempt.points).collect(),
         chosen_attempt: Some(number),
     };
 
     if rule == AttemptRule::FirstAnswer {
-        let (sources, outcomes): (BTreeSet<usize>, Vec<Outcome>) = first_outcomes(parts).unzip();
-        score.points = points_until(&outcomes, Timestamp::MAX);
-        score.points_on_time = points_until(&outcomes, due);
+        let (sources, outcomes): (BTreeSet<usize>, Vec<Outcome>) = first_outcomes(parts, Timestamp::MAX).unzip();
+        let on_time: Vec<Outcome> = first_outcomes(parts, due).map(|(_, outcome)| outcome).collect();
+        // Two editions may divide their points differently.
+        score.points = points_until(&outcomes, Timestamp::MAX).min(score.max_points);
+        score.points_on_time = points_until(&on_time, due).min(score.max_points);
         score.chosen_attempt = None;
         if !sources.is_empty() {
             score.counting_parts = sources;
         }
     } else {
-        // Practising after the due date must not replace the result from before it.
-        attempts.retain(|attempt| attempt.began.is_some_and(|began| began <= due));
-        let on_time = choose(rule, &attempts, |attempt| attempt.points_on_time);
-        score.points_on_time = on_time.map_or(0, |number| attempts[number].points_on_time);
+        // Resuming a crashed attempt late still lets it count, but must not displace a better result.
+        let at_due_date = group_into_attempts(parts, due, due);
+        score.points_on_time = points_on_time(at_due_date, due, rule).max(points_on_time(attempts, due, rule));
     }
     score
 }
 
+fn points_on_time(mut attempts: Vec<Attempt>, due: Timestamp, rule: AttemptRule) -> u32 {
+    attempts.retain(|attempt| attempt.began.is_some_and(|began| began <= due));
+    let chosen = choose(rule, &attempts, |attempt| attempt.points_on_time);
+    chosen.map_or(0, |number| attempts[number].points_on_time)
+}
+
 /// The earliest outcome of each step, with the index of its part. Two labs may have been open at once.
-fn first_outcomes(parts: &[&AttemptPart]) -> impl Iterator<Item = (usize, Outcome)> {
+fn first_outcomes(parts: &[&AttemptPart], until: Timestamp) -> impl Iterator<Item = (usize, Outcome)> {
     let mut first = BTreeMap::new();
     for (index, part) in parts.iter().enumerate() {
-        for outcome in &part.outcomes {
+        for outcome in part.outcomes.iter().filter(|outcome| outcome.at <= until) {
             let (source, earliest) = first.entry(outcome.step).or_insert((index, *outcome));
             if (outcome.is_doubtful, outcome.at) < (earliest.is_doubtful, earliest.at) {
                 *source = index;
@@ -168,9 +178,14 @@ fn choose(rule: AttemptRule, attempts: &[Attempt], points: fn(&Attempt) -> u32) 
     })
 }
 
-fn group_into_attempts<'a>(parts: &[&'a AttemptPart], due: Timestamp) -> Vec<Attempt<'a>> {
+/// The attempts as they stood at `now`.
+fn group_into_attempts<'a>(parts: &[&'a AttemptPart], due: Timestamp, now: Timestamp) -> Vec<Attempt<'a>> {
     let mut attempts: Vec<Attempt> = Vec::new();
     for (index, part) in parts.iter().enumerate() {
+        if part.started > Some(now) {
+            break;
+        }
+
         let is_continued = |attempt: &Attempt| part.is_resumed && attempt.first_lab == part.first_lab;
         let number = attempts.iter().position(is_continued).unwrap_or(attempts.len());
         if number == attempts.len() {
@@ -183,11 +198,11 @@ fn group_into_attempts<'a>(parts: &[&'a AttemptPart], due: Timestamp) -> Vec<Att
         let attempt = &mut attempts[number];
         attempt.began = attempt.began.or(part.work_began);
         attempt.points_on_time = attempt.points_on_time.max(part.points_until(due));
-        let points = part.points_until(Timestamp::MAX);
+        let points = part.points_until(now);
         if points >= attempt.points {
             attempt.part = index;
             attempt.points = points;
-            attempt.is_intact = part.is_intact;
+            attempt.is_intact = part.is_same_work && part.damaged_at.is_none_or(|at| at > now);
         }
     }
 

@@ -6,22 +6,29 @@
 
 mod assignment;
 mod attempts;
+mod built_in;
+mod changes;
 mod class;
-mod lesson;
+mod edition;
+mod evaluation;
+mod graded_file;
+mod lessons;
 mod pairing;
 pub mod render;
 mod replay;
 mod saved_attempt;
 mod scores;
+mod steps;
 mod students;
 mod submitter;
+mod work;
 
 use std::collections::BTreeMap;
 
-pub use assignment::{Assignment, GradingRules};
+pub use assignment::GradingRules;
 pub use attempts::{AttemptPart, Score, score};
-pub use class::GradedFile;
-pub use lesson::TeacherLesson;
+pub use graded_file::GradedFile;
+pub use lessons::Lessons;
 use replab_report::learner::LearnerReport;
 use replab_scenario::course::AttemptRule;
 pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
@@ -194,6 +201,12 @@ pub struct GradedHandIn {
     pub points_on_time: u32,
     #[serde(skip)]
     pub part: AttemptPart,
+    /// The lesson as the student had it.
+    #[serde(skip)]
+    outline: pairing::Outline,
+    /// The position in the lesson's main edition of each question of `learner`.
+    #[serde(skip)]
+    question_positions: Vec<usize>,
 }
 
 impl GradedHandIn {

@@ -3,15 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::lessons::script::{Experiment, Script, Step, StepKind, StepRecord};
+use replab_model::lessons::script::{Script, Step, StepKind, StepRecord};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
-/// A question that has kept less than this percentage of its words has been replaced, and not corrected.
-const SAME_QUESTION_PERCENT: usize = 50;
+use crate::steps::shared_steps;
+use crate::work::{Work, goal_digests};
+
+/// A question or task that has kept less than this percentage of its words has been replaced, and not corrected.
+const SAME_STEP_PERCENT: usize = 50;
 
 /// What a lesson asks of a student. It has no answers, so a bookmark can store it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outline {
     questions: Vec<Question>,
     goals: Vec<Goal>,
@@ -31,6 +33,9 @@ struct Goal {
     step: usize,
     /// A hash of the goal and of all that is done to the cluster before it, without the wording.
     digest: String,
+    /// The text of its task. It isn't stored, so it is None until the goal has been found in a known lesson.
+    #[serde(skip)]
+    task: Option<String>,
 }
 
 /// A question or a goal that both lessons have, by the indexes of its steps.
@@ -39,8 +44,10 @@ pub(super) struct Pair {
     pub theirs: usize,
     /// Our choice for each of theirs; empty for a goal.
     choices: Vec<Option<usize>>,
-    /// Whether two questions have little more in common than their position.
+    /// Whether the two have little more in common than their position.
     pub is_doubtful: bool,
+    /// Whether several choices were reworded, and could only be paired by their order.
+    pub has_guessed_choices: bool,
 }
 
 impl Pair {
@@ -64,65 +71,63 @@ pub(super) fn shared_words_percent(one: &str, other: &str) -> usize {
     100 * one.intersection(&other).count() / one.union(&other).count().max(1)
 }
 
-/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the
-/// program. So is feedback, which changes no result.
-pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
-    let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
-    script
-        .steps
-        .iter()
-        .enumerate()
-        .filter(move |(_, step)| !step.is_solution && !is_recipe(step))
-        .map(|(at, step)| {
-            // The index of a question depends on the solutions before it.
-            let kind = if step.revealed_question_index().is_some() {
-                StepKind::Reveal(0)
-            } else {
-                step.kind.clone()
-            };
-            let shared = Step {
-                kind,
-                note: None,
-                points: None,
-                feedback: Vec::new(),
-                related_recipes: Vec::new(),
-                ..step.clone()
-            };
-            (at, shared)
-        })
+/// The index of the task that has its goal at this step.
+pub(super) fn task_of_goal(script: &Script, goal: usize) -> usize {
+    let is_task = |step: &Step| matches!(step.kind, StepKind::Task(_));
+    script.steps[..goal].iter().rposition(is_task).unwrap_or(goal)
 }
 
 impl Outline {
     pub fn of(script: &Script) -> Self {
-        let mut questions = Vec::new();
-        let mut goals = Vec::new();
-        let mut actions = Sha256::new();
+        let mut outline = Self::default();
         let mut actions_before = 0;
         for (at, step) in shared_steps(script) {
-            if let StepKind::Ask(question) = step.kind {
-                questions.push(Question {
+            actions_before += usize::from(!step.commands().is_empty() || step.query().is_some());
+            if let StepKind::Ask(question) = &step.kind {
+                outline.questions.push(Question {
                     step: at,
-                    text: question.text,
-                    choices: question.choices,
+                    text: question.text.clone(),
+                    choices: question.choices.clone(),
                     actions_before,
                 });
-            } else if !step.is_text() {
-                actions_before += usize::from(!step.commands().is_empty() || step.query().is_some());
-                let mut action = without_wording(step);
-                remove_timeouts(&mut action, script.drill.is_some());
-                actions.update(serde_json::to_vec(&action).expect("a recording holds any step"));
-                if matches!(action.kind, StepKind::Goal { .. }) {
-                    let digest = actions
-                        .clone()
-                        .finalize()
-                        .iter()
-                        .map(|byte| format!("{byte:02x}"))
-                        .collect();
-                    goals.push(Goal { step: at, digest });
-                }
             }
         }
-        Self { questions, goals }
+
+        for (step, digest) in goal_digests(script, Work::of) {
+            let task = match &script.steps[task_of_goal(script, step)].kind {
+                StepKind::Task(text) => Some(text.clone()),
+                _ => None,
+            };
+            outline.goals.push(Goal { step, digest, task });
+        }
+        outline
+    }
+
+    /// The outline as a progress file has it, with all its goals unidentified.
+    pub fn for_storage(script: &Script) -> Self {
+        let mut outline = Self::of(script);
+        for goal in &mut outline.goals {
+            goal.task = None;
+        }
+        outline
+    }
+
+    /// Completes those goals of a stored outline that this lesson has too, and updates any digests from 02284adf.
+    pub fn identify_goals(&mut self, script: &Script) {
+        let known = Self::of(script)
+            .goals
+            .into_iter()
+            .zip(goal_digests(script, Work::as_written));
+        for (stored, (goal, (_, old_digest))) in self.goals.iter_mut().zip(known) {
+            if stored.digest == goal.digest || stored.digest == old_digest {
+                stored.digest = goal.digest;
+                stored.task = goal.task;
+            }
+        }
+    }
+
+    pub fn has_unidentified_goal(&self) -> bool {
+        self.goals.iter().any(|goal| goal.task.is_none())
     }
 
     /// The indexes of the questions and goals.
@@ -140,74 +145,150 @@ impl Outline {
         certain == self.steps().count() && self.questions.len() == theirs.questions.len() && !is_any_later
     }
 
-    /// Pairs each question with the one that has the same text, or else with the one at the same position.
-    ///
-    /// Positions count only if both lessons have as many questions. Paired questions have as many choices.
+    /// Pairs each question with the one that has the same text, or else with the one at the same position. Paired
+    /// questions have as many choices.
     pub fn pair_questions(&self, theirs: &Self) -> Vec<Pair> {
-        let ours = &self.questions;
-        let theirs = &theirs.questions;
-        let rules: [Rule; 3] = [
+        let rules: [Rule<Question>; 3] = [
             |ours, theirs, _| ours.text == theirs.text && ours.choices == theirs.choices,
-            |ours, theirs, _| ours.text == theirs.text,
-            |_, _, is_same_position| is_same_position,
+            |ours, theirs, _| ours.text == theirs.text && ours.choices.len() == theirs.choices.len(),
+            |ours, theirs, is_same_position| is_same_position && ours.choices.len() == theirs.choices.len(),
         ];
-
-        let mut pairs: BTreeMap<usize, Pair> = BTreeMap::new();
-        for is_match in rules {
-            for (position, question) in ours.iter().enumerate() {
-                let found = theirs.iter().enumerate().find(|(other_position, other)| {
-                    let is_same_position = position == *other_position && ours.len() == theirs.len();
-                    let is_free = !pairs.values().any(|pair| pair.theirs == other.step);
-                    is_free
-                        && question.choices.len() == other.choices.len()
-                        && is_match(question, other, is_same_position)
-                });
-                if let Some((_, other)) = found {
-                    pairs.entry(question.step).or_insert_with(|| question.pair_with(other));
-                }
-            }
-        }
-        pairs.into_values().collect()
+        let pairs = pair_by_rules(&self.questions, &theirs.questions, &rules);
+        pairs.map(|(ours, theirs)| ours.pair_with(theirs)).collect()
     }
 
     /// Pairs the goals for as long as they, and all that was done to the cluster before them, are the same.
     pub fn pair_goals(&self, theirs: &Self) -> Vec<Pair> {
         let both = self.goals.iter().zip(&theirs.goals);
         both.filter(|(ours, theirs)| ours.digest == theirs.digest)
-            .map(|(ours, theirs)| Pair {
-                ours: ours.step,
-                theirs: theirs.step,
-                choices: Vec::new(),
-                is_doubtful: false,
-            })
+            .map(|(ours, theirs)| ours.pair_with(theirs))
             .collect()
+    }
+
+    /// Also pairs the goals that have changed, unless theirs is unidentified. Such a goal may be easier than ours.
+    pub fn pair_goals_across_editions(&self, theirs: &Self) -> Vec<Pair> {
+        let rules: [Rule<Goal>; 4] = [
+            |ours, theirs, _| ours.digest == theirs.digest,
+            |ours, theirs, _| ours.task == theirs.task,
+            |_, theirs, is_same_position| is_same_position && theirs.task.is_some(),
+            |ours, theirs, _| ours.is_similar_to(theirs),
+        ];
+        let pairs = pair_by_rules(&self.goals, &theirs.goals, &rules);
+        pairs.map(|(ours, theirs)| ours.pair_with(theirs)).collect()
+    }
+
+    /// The questions and goals that are the same, apart from a corrected wording.
+    pub fn certain_pairs(&self, theirs: &Self) -> Vec<Pair> {
+        let mut pairs = self.pair_questions(theirs);
+        pairs.retain(|pair| !pair.is_doubtful);
+        pairs.extend(self.pair_goals(theirs));
+        pairs
+    }
+
+    /// The position among our questions of each of theirs.
+    pub fn question_positions(&self, theirs: &Self) -> Vec<usize> {
+        positions(
+            &self.questions,
+            &theirs.questions,
+            &self.pair_questions(theirs),
+            |question| question.step,
+        )
+    }
+
+    /// The position among our tasks of each of theirs.
+    pub fn task_positions(&self, theirs: &Self) -> Vec<usize> {
+        positions(
+            &self.goals,
+            &theirs.goals,
+            &self.pair_goals_across_editions(theirs),
+            |goal| goal.step,
+        )
     }
 }
 
-/// Whether our question is theirs, given whether they have the same position.
-type Rule = fn(&Question, &Question, bool) -> bool;
+/// Whether our item is theirs, given whether they have the same position in lists of the same length.
+type Rule<T> = fn(&T, &T, bool) -> bool;
+
+/// Each rule pairs the items that the earlier ones have left.
+fn pair_by_rules<'a, T>(ours: &'a [T], theirs: &'a [T], rules: &[Rule<T>]) -> impl Iterator<Item = (&'a T, &'a T)> {
+    let mut pairs = BTreeMap::new();
+    let mut unpaired: Vec<usize> = (0..theirs.len()).collect();
+    for is_match in rules {
+        for (position, item) in ours.iter().enumerate() {
+            let found = unpaired.iter().position(|&other| {
+                let is_same_position = position == other && ours.len() == theirs.len();
+                !pairs.contains_key(&position) && is_match(item, &theirs[other], is_same_position)
+            });
+            if let Some(found) = found {
+                pairs.insert(position, unpaired.remove(found));
+            }
+        }
+    }
+    pairs
+        .into_iter()
+        .map(|(position, other)| (&ours[position], &theirs[other]))
+}
+
+/// Items without a pair take the free positions in order, so that a step and its replacement never both count.
+fn positions<T>(ours: &[T], theirs: &[T], pairs: &[Pair], step_of: fn(&T) -> usize) -> Vec<usize> {
+    let paired: Vec<Option<usize>> = theirs
+        .iter()
+        .map(|item| {
+            let pair = pairs.iter().find(|pair| pair.theirs == step_of(item))?;
+            ours.iter().position(|own| step_of(own) == pair.ours)
+        })
+        .collect();
+    let mut free = (0..theirs.len()).filter(|position| !paired.contains(&Some(*position)));
+    paired
+        .iter()
+        .filter_map(|position| position.or_else(|| free.next()))
+        .collect()
+}
 
 impl Question {
     fn pair_with(&self, theirs: &Self) -> Pair {
         let wording = |question: &Self| format!("{} {}", question.text, question.choices.join(" "));
         let is_similar =
-            self.text == theirs.text || shared_words_percent(&wording(self), &wording(theirs)) >= SAME_QUESTION_PERCENT;
+            self.text == theirs.text || shared_words_percent(&wording(self), &wording(theirs)) >= SAME_STEP_PERCENT;
+        let kept: Vec<String> = self.choices.iter().map(|choice| letters_and_digits(choice)).collect();
+        let reworded = theirs
+            .choices
+            .iter()
+            .filter(|choice| !kept.contains(&letters_and_digits(choice)));
         Pair {
             ours: self.step,
             theirs: theirs.step,
             choices: pair_choices(self, theirs),
             is_doubtful: !is_similar,
+            has_guessed_choices: reworded.count() > 1,
         }
     }
 }
 
+impl Goal {
+    fn is_similar_to(&self, theirs: &Self) -> bool {
+        let tasks = self.task.as_ref().zip(theirs.task.as_ref());
+        tasks.is_some_and(|(ours, theirs)| shared_words_percent(ours, theirs) >= SAME_STEP_PERCENT)
+    }
+
+    fn pair_with(&self, theirs: &Self) -> Pair {
+        Pair {
+            ours: self.step,
+            theirs: theirs.step,
+            choices: Vec::new(),
+            is_doubtful: self.digest != theirs.digest && !self.is_similar_to(theirs),
+            has_guessed_choices: false,
+        }
+    }
+}
+
+fn letters_and_digits(text: &str) -> String {
+    text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
+}
+
 /// Our choice for each of theirs. Choices pair up by their text, else by its letters and digits, and the rest in order.
 fn pair_choices(ours: &Question, theirs: &Question) -> Vec<Option<usize>> {
-    let keys: [fn(&str) -> String; 3] = [
-        str::to_owned,
-        |text| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), ""),
-        |_| String::new(),
-    ];
+    let keys: [fn(&str) -> String; 3] = [str::to_owned, letters_and_digits, |_| String::new()];
     let mut pairs = vec![None; theirs.choices.len()];
 
     for key in keys {
@@ -223,40 +304,4 @@ fn pair_choices(ours: &Question, theirs: &Question) -> Vec<Option<usize>> {
     }
 
     pairs
-}
-
-/// Removes the time limits that can only make the lesson fail. A drill's goal also limits the wait for its fault.
-fn remove_timeouts(step: &mut Step, is_drill: bool) {
-    if step.may_fail || step.refused.is_some() {
-        return;
-    }
-
-    step.within_ms = None;
-    match &mut step.kind {
-        StepKind::Wait { within_ms, .. } | StepKind::Expect { within_ms, .. } => *within_ms = 0,
-        StepKind::Goal { within_ms, .. } if !is_drill => *within_ms = 0,
-        StepKind::Sql(query) => query.within_ms = None,
-        _ => {}
-    }
-}
-
-fn without_wording(mut step: Step) -> Step {
-    for experiment in &mut step.experiments {
-        if let Experiment::Fault { claim, .. } = experiment {
-            claim.clear();
-        }
-    }
-    for test in &mut step.fault_tests {
-        test.failure.clear();
-    }
-    let of_experiments = step.fault_tests.iter_mut().flat_map(|test| &mut test.queries);
-    for query in step.queries.iter_mut().chain(of_experiments) {
-        query.name = None;
-    }
-    Step {
-        name: String::new(),
-        chapter: None,
-        hints: Vec::new(),
-        ..step
-    }
 }

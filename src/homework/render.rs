@@ -55,14 +55,18 @@ fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
 
     let cell = |lesson: &LessonResults| {
         let learner = student.result_for(&lesson.lesson)?.learner.as_ref()?;
-        Some(result_cell(student.score_in(&lesson.lesson)?, learner))
+        Some(result_cell(
+            student.score_in(&lesson.lesson)?,
+            lesson.max_points,
+            learner,
+        ))
     };
     let cells = shown_lessons(grades).map(|lesson| cell(lesson).unwrap_or_else(|| "-".to_owned()));
     [student.label(), total].into_iter().chain(cells).collect()
 }
 
 /// "1/3 (+1 late, 2 hints, 1 task by the lab)".
-fn result_cell(score: &LessonScore, learner: &LearnerReport) -> String {
+fn result_cell(score: &LessonScore, max_points: u32, learner: &LearnerReport) -> String {
     let mut notes = Vec::new();
     if score.points_late > 0 {
         notes.push(format!("+{} late", score.points_late));
@@ -85,7 +89,7 @@ fn result_cell(score: &LessonScore, learner: &LearnerReport) -> String {
         notes.push("not finished".to_owned());
     }
 
-    let points = format!("{}/{}", score.points_on_time, learner.max_points);
+    let points = format!("{}/{max_points}", score.points_on_time);
     if notes.is_empty() {
         points
     } else {
@@ -318,7 +322,10 @@ fn write_hand_in(page: &mut Markup, student: &str, hand_in: &GradedHandIn) {
         finished: learner.finished,
     };
     let note = if hand_in.part.is_resumed { "; resumed" } else { "" };
-    let summary = format!("{student}, {lesson}: {}{note}", result_cell(&score, learner));
+    let summary = format!(
+        "{student}, {lesson}: {}{note}",
+        result_cell(&score, learner.max_points, learner)
+    );
     page.open("details", &[]).text_element("summary", &[], &summary);
 
     let origin = format!(

@@ -41,6 +41,8 @@ pub struct ReplayedHandIn {
     pub major: Option<u32>,
     /// The time of the last message.
     pub now: Stamp,
+    /// The same, including the time for which the machine had slept.
+    pub(super) ended: Stamp,
     /// Equal for copies of one recording, even with another name or end.
     pub identity: Vec<u8>,
     /// Why it could not be replayed to its end.
@@ -215,6 +217,7 @@ impl Replay {
             writer: self.writer,
             major,
             now: shared.now,
+            ended: Stamp(shared.now.0.saturating_add(self.slept_us)),
             identity: self.identity.finalize().to_vec(),
             damage,
             is_unclosed: matches!(error, Some(ReadError::NoEnd)),

@@ -3,6 +3,8 @@
 use replab_model::lessons::script::{Bookmark, SavedResult, Script};
 use serde::{Deserialize, Serialize};
 
+use crate::built_in;
+use crate::edition::LessonEdition;
 use crate::pairing::{Outline, Pair};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,32 +21,50 @@ impl SavedAttempt {
     pub fn new(bookmark: Bookmark, script: Option<&Script>) -> Self {
         Self {
             bookmark,
-            outline: script.map(Outline::of),
+            outline: script.map(Outline::for_storage),
         }
     }
 
     /// Whether this lesson has the same questions and tasks as the one that was played, whatever its title is now.
     pub fn has_work_of(&self, script: &Script) -> bool {
-        let Some(played) = &self.outline else { return false };
+        let Some(played) = self.played_outline(script) else {
+            return false;
+        };
         let today = Outline::of(script);
-        let pairs = certain_pairs(&today, played);
-        !pairs.is_empty() && today.is_same_work(played, &pairs)
+        let pairs = carried_pairs(&today, &played);
+        !pairs.is_empty() && today.is_same_work(&played, &pairs)
     }
 
-    /// The bookmark for today's version of the lesson. A changed question or task loses its result, and the lesson
-    /// resumes before it. None if there is nothing that this student can resume.
+    /// The stored outline, in which the goals of this lesson and of its released editions are identified. Any other
+    /// goal may be from a copy that the student has made easier.
+    fn played_outline(&self, script: &Script) -> Option<Outline> {
+        let mut played = self.outline.clone()?;
+        played.identify_goals(script);
+        if played.has_unidentified_goal() {
+            let same_title = built_in::editions_titled(&script.title).next();
+            let name = same_title.map_or(script.file_stem(), |edition| edition.name());
+            for released in built_in::editions_named(name).flat_map(LessonEdition::scripts) {
+                played.identify_goals(released);
+            }
+        }
+        Some(played)
+    }
+
+    /// The bookmark for today's version of the lesson. A changed question loses its result, and so does a changed task
+    /// unless it was played in a released edition. The lesson resumes before those. None if there is nothing that this
+    /// student can resume.
     pub fn bookmark_for(&self, script: &Script) -> Option<Bookmark> {
         if !self.bookmark.fits(script) || !self.bookmark.has_work() {
             return None;
         }
-        let Some(played) = &self.outline else {
+        let Some(played) = self.played_outline(script) else {
             return self.bookmark_by_names(script);
         };
 
         let today = Outline::of(script);
-        let pairs = certain_pairs(&today, played);
+        let pairs = carried_pairs(&today, &played);
         let mut bookmark = self.bookmark.clone();
-        if today != *played {
+        if today != played {
             bookmark
                 .results
                 .retain(|saved| pairs.iter().any(|pair| pair.theirs == saved.step));
@@ -95,9 +115,9 @@ impl SavedAttempt {
     }
 }
 
-fn certain_pairs(today: &Outline, played: &Outline) -> Vec<Pair> {
+fn carried_pairs(today: &Outline, played: &Outline) -> Vec<Pair> {
     let mut pairs = today.pair_questions(played);
     pairs.retain(|pair| !pair.is_doubtful);
-    pairs.extend(today.pair_goals(played));
+    pairs.extend(today.pair_goals_across_editions(played));
     pairs
 }

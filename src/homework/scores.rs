@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use replab_model::vocabulary::text::joined;
 use replab_scenario::course::AttemptRule;
 
+use crate::attempts::Outcome;
 use crate::{Flag, FlagKind, GradedHandIn, LessonScore, Score, Student, attempts};
 
 /// None if the student has no hand-in for this lesson.
@@ -67,7 +68,7 @@ fn check_carried_results(hand_ins: &mut [&mut GradedHandIn]) {
             continue;
         }
 
-        match earlier.iter_mut().rfind(|other| other.part.confirms(&resumed.part)) {
+        match earlier.iter_mut().rfind(|other| confirms(other, resumed)) {
             Some(source) => source.excuse_damage(),
             None => resumed.flags.push(Flag::new(
                 FlagKind::UnconfirmedResults,
@@ -75,4 +76,34 @@ fn check_carried_results(hand_ins: &mut [&mut GradedHandIn]) {
             )),
         }
     }
+}
+
+/// Whether `resumed` carries only results of `earlier`, and has dropped no failure unless its step has changed.
+fn confirms(earlier: &GradedHandIn, resumed: &GradedHandIn) -> bool {
+    if earlier.part.first_lab != resumed.part.first_lab {
+        return false;
+    }
+
+    let mut pairs = resumed.outline.pair_questions(&earlier.outline);
+    pairs.extend(resumed.outline.pair_goals_across_editions(&earlier.outline));
+    let mut carried = resumed.part.outcomes.iter().filter(|outcome| outcome.is_carried);
+    let shows_all = carried.all(|outcome| {
+        let pair = pairs.iter().find(|pair| pair.ours == outcome.played_step);
+        let source = pair.and_then(|pair| outcome_at(earlier, pair.theirs));
+        source.is_some_and(|source| source.points > 0 || outcome.points == 0)
+    });
+
+    let drops_failure = resumed.outline.certain_pairs(&earlier.outline).iter().any(|pair| {
+        let has_failed = outcome_at(earlier, pair.theirs).is_some_and(|outcome| outcome.points == 0);
+        has_failed && !outcome_at(resumed, pair.ours).is_some_and(|outcome| outcome.is_carried)
+    });
+    shows_all && !drops_failure
+}
+
+fn outcome_at(hand_in: &GradedHandIn, played_step: usize) -> Option<&Outcome> {
+    hand_in
+        .part
+        .outcomes
+        .iter()
+        .find(|outcome| outcome.played_step == played_step)
 }

@@ -1,9 +1,11 @@
 //! `replab grade` on simulated hand-ins: results, flags, folders as course platforms export them, and hostile files.
 
+mod changing_terms;
 mod corrections;
 mod drills;
 mod editions;
 mod random_terms;
+mod saved_tasks;
 mod students;
 mod term;
 
@@ -60,6 +62,32 @@ impl Desk {
         fs::write(path, bytes).unwrap();
     }
 
+    /// Writes a file of the teacher's.
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path().join(name), text).unwrap();
+    }
+
+    /// A desk with these hand-ins of `tests/released`.
+    fn with_released(files: &[&str]) -> Self {
+        let desk = Self::new(&[]);
+        for (number, file) in files.iter().enumerate() {
+            desk.add(&number.to_string(), &fs::read(Path::new(RELEASED).join(file)).unwrap());
+        }
+        desk
+    }
+
+    /// The first student's points, the maximum, and whether any of the student's flags needs attention.
+    fn outcome(&self, options: &str) -> Value {
+        let grades = self.grades(options);
+        let student = &grades["students"][0];
+        let is_flagged = student["hand_ins"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|hand_in| !urgent_flags(hand_in).is_empty());
+        json!([student["points"], grades["max_points"], is_flagged])
+    }
+
     fn path(&self) -> &Path {
         self.0.path()
     }
@@ -99,6 +127,27 @@ impl Desk {
 }
 
 const HW: &str = " --lesson hw.toml";
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
+const ONE_LESSON_COURSE: &str = "title = 'C'\npart = [{ title = 'P', lessons = 'hw.toml' }]";
+
+fn read_released(file: &str) -> String {
+    fs::read_to_string(Path::new(RELEASED).join(file)).unwrap()
+}
+
+/// The kinds of the hand-in's flags that need attention.
+fn urgent_flags(hand_in: &Value) -> Vec<&str> {
+    let flags = hand_in["flags"].as_array().unwrap().iter();
+    flags
+        .filter(|flag| flag["needs_attention"] == true)
+        .map(|flag| flag["kind"].as_str().unwrap())
+        .collect()
+}
+
+/// Replaces the first occurrence, which must exist.
+fn edited(text: &str, from: &str, to: &str) -> String {
+    assert!(text.contains(from), "{from}");
+    text.replacen(from, to, 1)
+}
 
 #[test]
 fn a_platforms_export_is_graded_and_its_problems_are_named() {

@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
-use lessons::Lessons;
 use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
-use replab_homework::{GradedFile, Grades, GradingRules, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
+use replab_homework::{GradedFile, Grades, GradingRules, Lessons, MAX_FILE_BYTES, SkippedFile, replay_hand_in};
 use replab_scenario::course::Course;
 
 use crate::app::print::{print, print_json, print_message};
@@ -17,7 +16,6 @@ use crate::cli::output_file::{self, FileKind};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 
 mod files;
-mod lessons;
 mod own_points;
 mod zip_file;
 
@@ -41,13 +39,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
 
     let mut skipped = found.skipped;
     let mut files = Vec::new();
-    let mut played = Vec::new();
     for result in grade_files(&found.files, &lessons) {
         match result {
-            Ok((file, lesson)) => {
-                files.push(file);
-                played.extend(lesson);
-            }
+            Ok(file) => files.push(file),
             Err(file) => skipped.push(file),
         }
     }
@@ -57,10 +51,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let rules = GradingRules {
         attempt: args.attempt.or(course.attempt).unwrap_or(args.default_attempt),
         extensions,
-        assignments: lessons.counted_assignments(&played),
         enrolled: found.seats.into_iter().collect(),
     };
-    let grades = Grades::new(&lessons.columns(played), files, skipped, &rules);
+    let grades = Grades::new(&lessons, files, skipped, &rules);
 
     if common.json {
         print_json(&grades)?;
@@ -120,10 +113,7 @@ fn warn_of_impossible_offsets(course: &Course) -> Result<()> {
     Ok(())
 }
 
-/// A graded file with its lesson, if that is known.
-type Graded<'a> = (GradedFile, Option<&'a TeacherLesson>);
-
-fn grade_files<'a>(files: &[FoundFile], lessons: &'a Lessons) -> Vec<Result<Graded<'a>, SkippedFile>> {
+fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut results = Vec::new();
@@ -146,13 +136,13 @@ fn grade_files<'a>(files: &[FoundFile], lessons: &'a Lessons) -> Vec<Result<Grad
 }
 
 /// Forged messages may contradict what the model relies on.
-fn grade_file_catching_panics<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, SkippedFile> {
+fn grade_file_catching_panics(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
     let result = catch_unwind(AssertUnwindSafe(|| grade_file(file, lessons)));
     result.unwrap_or_else(|_| Err(skip(&file.path, true, "damaged: its messages can't be replayed")))
 }
 
 /// Hand-ins are recognised by their content, because course platforms rename files.
-fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, SkippedFile> {
+fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
     let path = &file.path;
     let bytes = file
         .read_start_or_recording()
@@ -167,14 +157,5 @@ fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, 
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
     }
 
-    let lesson = lessons.find(&played);
-    let mut graded = GradedFile::new(path.display().to_string(), &played, lesson);
-    if let Some(lesson) = lesson {
-        if let Some(assignment) = lessons.assignments.get(&lesson.name) {
-            graded.check_seed(assignment, &played);
-        } else if lessons.is_unassigned(lesson) {
-            graded.flag_as_unassigned(lesson);
-        }
-    }
-    Ok((graded, lesson))
+    Ok(GradedFile::new(path.display().to_string(), &played, lessons))
 }

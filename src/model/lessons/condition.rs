@@ -83,6 +83,17 @@ impl Condition {
         (comparison_holds(&actual, self.cmp, &self.value), actual)
     }
 
+    /// A text that is the same however the condition was spaced, and whichever unit it was written in.
+    pub fn normalized_text(&self) -> String {
+        let sign = COMPARISONS.iter().find(|(_, cmp)| *cmp == self.cmp);
+        let sign = sign.map_or("", |(sign, _)| sign);
+        match &self.value {
+            QuantityValue::Number(number) => format!("{} {sign} {number}", self.metric),
+            QuantityValue::Text(text) => format!("{} {sign} {text}", self.metric),
+            QuantityValue::Lines(_) | QuantityValue::Unknown => self.text.clone(),
+        }
+    }
+
     /// A value of its quantity, with the unit.
     pub fn format_value(&self, value: &QuantityValue) -> String {
         self.metric.quantity.format_value(value)

@@ -108,3 +108,106 @@ fn a_replaced_question_can_be_answered_again() {
     fs::write(desk.path().join("hw.toml"), replaced).unwrap();
     assert_eq!(desk.results(&format!("{HW} --attempt first-answer"))[0][1], 5);
 }
+
+#[test]
+fn layout_costs_no_points_unless_it_changes_the_meaning() {
+    let desk = Desk::with_released(&["015e2af0/homework/zoe.replab"]);
+    let lesson = read_released("015e2af0/homework/course/01-grades.toml");
+    for (from, to, is_same) in [
+        ("CREATE TABLE", "CREATE  TABLE", true),
+        (
+            "(student text PRIMARY KEY, grade int)",
+            "( -- A comment\\n student text PRIMARY KEY,grade int )",
+            true,
+        ),
+        ("student || grade", "student||grade", true),
+        ("replay_paused(s1) = no", "replay_paused(s1)==no", true),
+        ("'Ada'", "'A da'", false),
+        ("student || grade", "student | | grade", false),
+        ("grade int", "gradeint", false),
+        ("; INSERT", "; -- INSERT", false),
+        ("replay_paused(s1) = no", "replay_paused(s1) != no", false),
+    ] {
+        desk.write("hw.toml", &edited(&lesson, from, to));
+        let expected = if is_same {
+            json!([5, 7, false])
+        } else {
+            json!([2, 7, true])
+        };
+        assert_eq!(desk.outcome(HW), expected, "{to}");
+    }
+}
+
+#[test]
+fn a_drills_goal_may_be_spaced_differently() {
+    let desk = Desk::with_released(&["901b8b00/homework/in/drill.replab"]);
+    let lesson = read_released("901b8b00/homework/course/02-commits.toml");
+    desk.write("hw.toml", &edited(&lesson, "commits_per_s > 0", "commits_per_s>0"));
+    assert_eq!(desk.outcome(HW), json!([4, 4, false]));
+}
+
+#[test]
+fn the_first_file_supplies_the_answers_and_the_points() {
+    let desk = Desk::new(&[("a", played("A", 1, 0))]);
+    desk.write("course.toml", ONE_LESSON_COURSE);
+    let repaired = edited(LESSON, "= frozen", "= down");
+    for (from, to, expected) in [
+        ("answer = 2", "answer = 1", json!([5, 5, false])),
+        ("points = 3", "points = 10", json!([10, 12, false])),
+        ("[\"this\", \"that\"]", "['that', 'this']", json!([5, 5, false])),
+        ("[\"this\", \"that\"]", "['that one', 'this']", json!([5, 5, true])),
+    ] {
+        desk.write("new.toml", &edited(&repaired, from, to));
+        for options in [" --course . --lesson new.toml", " --lesson new.toml hw.toml"] {
+            assert_eq!(desk.outcome(options), expected, "{to}{options}");
+        }
+    }
+}
+
+#[test]
+fn a_result_that_no_longer_matches_is_flagged_and_the_earlier_file_restores_it() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    desk.write("course.toml", ONE_LESSON_COURSE);
+    let (without_task, _) = LESSON.split_once("[[step]]\nchapter = \"Task\"").unwrap();
+    for (lesson, points, max_points) in [
+        (edited(LESSON, "[[step]]", "[[step]]\npause = '1s'\n[[step]]"), 2, 5),
+        (edited(LESSON, "\"that\"]", "'that', 'neither']"), 3, 5),
+        (
+            edited(
+                LESSON,
+                "[\"this\", \"that\"]\nanswer = 2",
+                "['that one', 'this one']\nanswer = 1",
+            ),
+            3,
+            5,
+        ),
+        (without_task.to_owned(), 2, 2),
+    ] {
+        desk.write("new.toml", &lesson);
+        assert_eq!(
+            desk.outcome(" --lesson new.toml"),
+            json!([points, max_points, true]),
+            "{lesson}"
+        );
+        assert_eq!(
+            desk.outcome(" --course . --lesson new.toml"),
+            json!([5, 5, false]),
+            "{lesson}"
+        );
+    }
+}
+
+#[test]
+fn different_lessons_with_one_title_keep_their_columns() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    let other = "title = 'Homework'\nsummary = 'S'\nstep = [{ ask = 'Do commits wait?', choices = ['Yes', 'No'], answer = 2, why = 'No.' }]";
+    desk.write("other.toml", other);
+    assert_eq!(desk.outcome(" --lesson other.toml hw.toml"), json!([5, 6, false]));
+
+    desk.write(
+        "course.toml",
+        &edited(ONE_LESSON_COURSE, "'hw.toml'", "['other.toml', 'hw.toml']"),
+    );
+    desk.write("new.toml", &edited(LESSON, "answer = 2", "answer = 1"));
+    assert_eq!(desk.outcome(" --course . --lesson new.toml"), json!([3, 6, false]));
+}

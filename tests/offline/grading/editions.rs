@@ -6,7 +6,7 @@ use replab_scenario::released;
 
 use super::*;
 
-fn text_of(release: &str, number: &str) -> &'static str {
+pub(super) fn text_of(release: &str, number: &str) -> &'static str {
     let mut lessons = released::lessons().iter();
     &lessons
         .find(|lesson| lesson.release == release && lesson.name.starts_with(number))
@@ -93,4 +93,41 @@ fn a_hand_in_in_which_the_lab_rebuilt_unasked_keeps_its_points() {
 
     let replayed = replay_hand_in(&hand_in("A", 1, &lab), &|| false).unwrap().unwrap();
     assert_eq!(replayed.script.learner.steps[&1].first_answer, Some(0));
+}
+
+const FIRST_TASK_OF_71: &str = "02284adf/lesson-71/first-task.replab";
+
+#[test]
+fn a_copy_from_another_release_keeps_the_points() {
+    let desk = Desk::with_released(&[FIRST_TASK_OF_71]);
+    desk.write("course.toml", ONE_LESSON_COURSE);
+    desk.write("hw.toml", &copy_of(text_of("901b8b00", "71")).text);
+    for options in [" --course .", HW, " --course . --lesson 71", " --lesson 71 hw.toml"] {
+        assert_eq!(desk.outcome(options), json!([4, 9, false]), "{options}");
+    }
+
+    desk.stdout("student-copy 71 hw.toml");
+    assert_eq!(desk.outcome(" --course ."), json!([4, 9, false]));
+}
+
+#[test]
+fn a_teachers_points_apply_to_every_release() {
+    let desk = Desk::with_released(&[FIRST_TASK_OF_71]);
+    desk.write(
+        "hw.toml",
+        &edited(text_of("901b8b00", "71"), "\ntask =", "\npoints = 11\ntask ="),
+    );
+    assert_eq!(desk.outcome(HW), json!([14, 19, false]));
+}
+
+#[test]
+fn playing_the_built_in_lesson_instead_of_the_teachers_version_is_flagged() {
+    let desk = Desk::with_released(&[FIRST_TASK_OF_71]);
+    let original = text_of("02284adf", "71");
+    let (shortened, _) = original.rsplit_once("[[step]]\ntask =").unwrap();
+    let harder = edited(original, "commits_per_s > 0", "commits_per_s > 5");
+    for (lesson, max_points) in [(shortened, 8), (&harder, 9)] {
+        desk.write("hw.toml", lesson);
+        assert_eq!(desk.outcome(HW), json!([4, max_points, true]));
+    }
 }

@@ -7,12 +7,13 @@ use std::fmt::Write as _;
 use fastrand::Rng;
 use replab_homework::SavedAttempt;
 use replab_model::lessons::script::StepProgress;
+use replab_report::learner::LearnerReport;
 
 use super::*;
 
 const STUDENTS: u64 = 40;
-const DAYS: u32 = 8;
-const DUE_DAY: u32 = 4;
+pub(super) const DAYS: u32 = 8;
+pub(super) const DUE_DAY: u32 = 4;
 const EXTENDED_DAY: u32 = 6;
 /// Each step is worth another power of two, so a sum shows which steps counted.
 const TASK_POINTS: u32 = 4;
@@ -37,14 +38,22 @@ fn lesson_on(day: u32) -> String {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Attempt {
+pub(super) struct Attempt {
     first_day_of_work: Option<u32>,
     /// The day and the earned points of each step's first result, by the step's worth.
     results: BTreeMap<u32, (u32, u32)>,
-    has_crashed: bool,
+    /// Whether its lab crashed, for each day on which it was played.
+    crashes: BTreeMap<u32, bool>,
 }
 
 impl Attempt {
+    fn has_crashed(&self, today: u32) -> bool {
+        self.crashes
+            .range(..=today)
+            .next_back()
+            .is_some_and(|(_, has_crashed)| *has_crashed)
+    }
+
     fn points(&self, due: u32) -> u32 {
         self.results
             .values()
@@ -54,7 +63,7 @@ impl Attempt {
     }
 }
 
-fn expected_points(attempts: &[Attempt], rule: &str, due: u32) -> u32 {
+fn expected_points(attempts: &[Attempt], rule: &str, due: u32, today: u32) -> u32 {
     let mut attempts = attempts.to_vec();
     attempts.retain(|attempt| attempt.first_day_of_work.is_some_and(|day| day <= due));
     if rule == "first-answer" {
@@ -66,8 +75,8 @@ fn expected_points(attempts: &[Attempt], rule: &str, due: u32) -> u32 {
         .points(due);
     }
 
-    if rule != "highest" && attempts.iter().any(|attempt| !attempt.has_crashed) {
-        attempts.retain(|attempt| !attempt.has_crashed);
+    if rule != "highest" && attempts.iter().any(|attempt| !attempt.has_crashed(today)) {
+        attempts.retain(|attempt| !attempt.has_crashed(today));
     }
     let mut points = attempts.iter().map(|attempt| attempt.points(due));
     let chosen = match rule {
@@ -113,8 +122,19 @@ fn work(lab: &mut Lab, attempt: &mut Attempt, day: u32, rng: &mut Rng) {
     }
 }
 
-/// Writes the student's hand-ins, and returns what they did. The student's name is the seed.
-fn play_term(desk: &Desk, seed: u64) -> Vec<Attempt> {
+/// One hand-in, and how it came about.
+pub(super) struct Played {
+    pub day: u32,
+    /// The ID of its lab.
+    pub id: String,
+    pub file: Vec<u8>,
+    /// The results that the student saw.
+    pub learner: LearnerReport,
+}
+
+/// What a student does in a term. The student's name is the seed.
+pub(super) fn play_term(seed: u64, lesson_on: &dyn Fn(u32) -> String) -> (Vec<Attempt>, Vec<Played>) {
+    let mut hand_ins = Vec::new();
     let mut rng = Rng::with_seed(seed);
     let mut attempts: Vec<Attempt> = Vec::new();
     let mut saved: Option<(String, usize)> = None;
@@ -147,10 +167,11 @@ fn play_term(desk: &Desk, seed: u64) -> Vec<Attempt> {
         }
 
         let id = format!("lab-{seed}-{day}");
+        let bookmark = lab.script().bookmark(&id);
         if lab.script().is_over() {
             saved = None;
-        } else if attempt.first_day_of_work.is_some() {
-            let stored = SavedAttempt::new(lab.script().bookmark(&id), Some(lab.script()));
+        } else if attempt.first_day_of_work.is_some() && bookmark.has_work() {
+            let stored = SavedAttempt::new(bookmark, Some(lab.script()));
             saved = Some((serde_json::to_string(&stored).unwrap(), current));
         }
 
@@ -159,19 +180,23 @@ fn play_term(desk: &Desk, seed: u64) -> Vec<Attempt> {
             fingerprint: copy.fingerprint,
         };
         let mut file = encode_hand_in(&who, &id, &format!("2026-01-0{day}T10:00:00Z"), &lab.text);
-        attempt.has_crashed = rng.u8(..5) == 0;
-        if attempt.has_crashed {
+        attempt.crashes.insert(day, rng.u8(..5) == 0);
+        if attempt.has_crashed(day) {
             file.pop();
         }
-        desk.add(&id, &file);
+        let learner = lab.learner();
+        hand_ins.push(Played { day, id, file, learner });
     }
-    attempts
+    (attempts, hand_ins)
 }
 
 #[test]
 fn the_points_are_those_of_a_simple_model() {
     let desk = Desk::new(&[]);
-    let terms: Vec<Vec<Attempt>> = (0..STUDENTS).map(|seed| play_term(&desk, seed)).collect();
+    let (terms, hand_ins): (Vec<_>, Vec<_>) = (0..STUDENTS).map(|seed| play_term(seed, &lesson_on)).unzip();
+    for played in hand_ins.iter().flatten() {
+        desk.add(&played.id, &played.file);
+    }
 
     let has_extension = |seed: usize| seed.is_multiple_of(3) && !terms[seed].is_empty();
     let mut extensions = String::new();
@@ -196,7 +221,10 @@ fn the_points_are_those_of_a_simple_model() {
         for student in students {
             let seed: usize = student["name"].as_str().unwrap().parse().unwrap();
             let due = if has_extension(seed) { EXTENDED_DAY } else { DUE_DAY };
-            let expected = [due, DAYS].map(|due| expected_points(&terms[seed], rule, due));
+            // Resuming a crashed attempt after the due date can only help.
+            let on_time =
+                expected_points(&terms[seed], rule, due, due).max(expected_points(&terms[seed], rule, due, DAYS));
+            let expected = [on_time, expected_points(&terms[seed], rule, DAYS, DAYS)];
             let found = json!([student["points_on_time"], student["points"]]);
             assert_eq!(found, json!(expected), "seed {seed}, {rule}: {:?}", terms[seed]);
 

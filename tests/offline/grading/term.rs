@@ -97,40 +97,64 @@ fn neither_a_sleeping_laptop_nor_a_corrected_file_moves_the_due_date() {
 }
 
 #[test]
-fn a_file_with_the_same_title_replaces_the_courses_lesson_except_for_exact_matches() {
-    let resit = LESSON.replace("= frozen", "= down");
+fn a_file_with_the_same_title_is_an_edition_of_the_courses_lesson() {
+    let resit = LESSON.replace("= frozen", "!= running");
     let reworded = copy_of(&LESSON.replace("So.", "Thus.")).text;
-    let exact = ("a", played("Ada", 1, 1));
-    let inexact = ("b", hand_in("Ben", 2, &Lab::play_homework(&reworded, 1, 0)));
-    let ada = json!(["Ada", 5, []]);
-    let ben = json!(["Ben", 2, ["changed_lesson"]]);
-    let options = format!("{COURSE} --lesson resit.toml");
+    let desk = desk_with_course(&[
+        ("a", played("Ada", 1, 1)),
+        ("b", hand_in("Ben", 2, &Lab::play_homework(&reworded, 1, 0))),
+        ("c1", played("Cleo", 3, 1)),
+        ("c2", hand_in("Cleo", 4, &Lab::play_homework(&resit, 0, 0))),
+    ]);
+    fs::write(desk.path().join("resit.toml"), &resit).unwrap();
 
-    for (files, results, columns) in [
-        (
-            vec![exact.clone()],
-            json!([ada]),
-            json!([["resit", null], ["hw", "Week 1"]]),
-        ),
-        (vec![inexact.clone()], json!([ben]), json!([["resit", "Week 1"]])),
-        (
-            vec![exact, inexact],
-            json!([ada, ben]),
-            json!([["resit", "Week 1"], ["hw", "Week 1"]]),
-        ),
-    ] {
-        let desk = desk_with_course(&files);
-        fs::write(desk.path().join("resit.toml"), &resit).unwrap();
-        assert_eq!(desk.results(&options), results);
-
-        let grades = desk.grades(&options);
-        let (_practice, homework) = grades["lessons"].as_array().unwrap().split_last().unwrap();
-        let found: Value = homework
-            .iter()
-            .map(|column| json!([column["lesson"], column["part"]]))
-            .collect();
-        assert_eq!(found, columns);
+    for (rule, points) in [("last", 3), ("best", 5), ("first-answer", 5)] {
+        let options = format!("{COURSE} --lesson resit.toml --attempt {rule}");
+        let expected = json!([
+            ["Ada", 5, []],
+            ["Ben", 5, ["changed_lesson"]],
+            ["Cleo", points, ["several_attempts"]]
+        ]);
+        assert_eq!(desk.results(&options), expected);
     }
+
+    let grades = desk.grades(&format!("{COURSE} --lesson resit.toml"));
+    let columns = grades["lessons"].as_array().unwrap().iter();
+    let columns: Value = columns
+        .map(|column| json!([column["lesson"], column["part"]]))
+        .collect();
+    assert_eq!(columns, json!([["resit", "Week 1"], ["01-first-steps", null]]));
+    assert_eq!(grades["max_points_assigned"], 5);
+}
+
+#[test]
+fn a_late_answer_to_a_reworded_question_keeps_the_earlier_point() {
+    let reworded = LESSON.replace("Which?", "Is a standby a backup?");
+    let late = Lab::play_homework(&reworded, 1, 0);
+    let desk = desk_with_course(&[("1", played("Ada", 1, 1)), ("2", hand_in("Ada", 11, &late))]);
+    fs::write(desk.path().join("hw.toml"), reworded).unwrap();
+    let grades = desk.grades(&format!("{COURSE} --attempt first-answer"));
+    assert_eq!(totals(&grades), json!([["Ada", 5, 0, 5]]));
+}
+
+#[test]
+fn a_crash_after_the_due_date_keeps_the_earlier_points() {
+    let mut lab = solve_task(answered(1), 1_000);
+    lab.wait(120_000);
+    let mut crashed = hand_in("Ada", 10, &lab);
+    crashed.pop();
+    let desk = desk_with_course(&[("1", played("Ada", 1, 0)), ("2", crashed)]);
+    assert_eq!(desk.grades(COURSE)["students"][0]["points_on_time"], 5);
+}
+
+#[test]
+fn a_wrong_answer_that_was_removed_from_the_bookmark_is_noticed() {
+    let nothing_carried = resumed(&Lab::of_file(LESSON, true));
+    let desk = Desk::new(&[
+        ("1", hand_in("Ada", 1, &answered(0))),
+        ("2", hand_in("Ada", 2, &nothing_carried)),
+    ]);
+    assert_eq!(desk.results(HW), json!([["Ada", 5, ["unconfirmed_results"]]]));
 }
 
 #[test]

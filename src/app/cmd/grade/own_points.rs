@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use color_eyre::eyre::Result;
-use replab_homework::{AttemptPart, Score, score};
+use replab_homework::{AttemptPart, Lessons, Score, score};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::Scenario;
 use replab_scenario::course::{Course, DueDate};
@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::files::find_files;
 use super::grade_file_catching_panics;
-use super::lessons::Lessons;
 use crate::app::cmd::homework::attempt_rule;
 use crate::app::paths;
 use crate::app::share::seat;
@@ -56,15 +55,13 @@ pub fn own_points(
     if !ungraded.is_empty() {
         let lessons = Lessons::load(&[], course)?;
         for (key, file) in ungraded {
-            let result = grade_file_catching_panics(&file, &lessons)
-                .ok()
-                .and_then(|(graded, lesson)| {
-                    Some(CachedResult {
-                        lesson: lesson?.name.clone(),
-                        part: graded.result.part,
-                        student: graded.student,
-                    })
-                });
+            let result = grade_file_catching_panics(&file, &lessons).ok().and_then(|graded| {
+                Some(CachedResult {
+                    lesson: graded.result.lesson?,
+                    part: graded.result.part,
+                    student: graded.student,
+                })
+            });
             results.insert(key, result);
         }
         if let Err(error) = fs::write(&cache_path, serde_json::to_vec(&results)?) {

@@ -97,6 +97,14 @@ impl Command {
             None
         }
     }
+
+    pub fn sql_mut(&mut self) -> Option<&mut Sql> {
+        if let Self::Lab(LabCommand::Sql(sql)) = self {
+            Some(sql)
+        } else {
+            None
+        }
+    }
 }
 
 fn parse_sql_command(args: &str) -> Result<LabCommand, ArgumentError> {

@@ -1,0 +1,163 @@
+//! Evaluates a hand-in by the editions that `lessons.rs` has chosen.
+//!
+//! A hand-in's messages only make sense with the steps that the student played, so it is replayed with these. Its
+//! results count for the questions and tasks that the chosen edition has too. Nothing else of the student's lesson is
+//! trusted, because they can edit their copy.
+
+use replab_model::Stamp;
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_report::learner::LearnerReport;
+
+use crate::attempts::{GradedStep, Outcome};
+use crate::edition::LessonEdition;
+use crate::lessons::Choice;
+use crate::pairing::{Outline, Pair, task_of_goal};
+use crate::{Flag, ReplayedHandIn, changes};
+
+pub(super) struct Evaluation {
+    pub learner: LearnerReport,
+    pub outcomes: Vec<Outcome>,
+    /// The position in the main edition of each of the report's questions.
+    pub question_positions: Vec<usize>,
+    pub summary: EditionSummary,
+    /// Whether the questions and tasks were those that the teacher has set.
+    pub is_same_work: bool,
+    pub flags: Vec<Flag>,
+}
+
+/// What a lesson's column says about it. Of the editions that were played, the greatest is shown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EditionSummary {
+    pub max_points: u32,
+    pub fingerprint: String,
+    pub title: String,
+}
+
+impl EditionSummary {
+    pub fn of(edition: &LessonEdition) -> Self {
+        Self {
+            max_points: max_points_of(&edition.scenario.script),
+            fingerprint: edition.fingerprint.clone(),
+            title: edition.title().to_owned(),
+        }
+    }
+}
+
+fn max_points_of(script: &Script) -> u32 {
+    LearnerReport::from_script(script, Stamp(0)).max_points
+}
+
+impl Choice<'_> {
+    pub fn evaluate(&self, played: &ReplayedHandIn) -> Evaluation {
+        let main = self.main.script_for(played);
+        let mut script = self.corrected(self.edition.script_for(played), main);
+        let outline = Outline::of(&script);
+        let mut pairs = outline.pair_questions(&played.outline);
+        pairs.extend(self.edition.pair_goals(played));
+        enter_results(&mut script, &pairs, played);
+        let learner = LearnerReport {
+            hints: played.script.learner.steps.values().map(|step| step.hints).sum(),
+            ..LearnerReport::from_script(&script, played.now)
+        };
+
+        let main = Outline::of(main);
+        let question_positions = main.question_positions(&outline);
+        let questions = question_positions.iter().zip(&learner.questions);
+        let questions = questions.map(|(at, question)| (GradedStep::Question(*at), question.effort.points));
+        let tasks = main.task_positions(&outline).into_iter().zip(&learner.tasks);
+        let tasks = tasks.map(|(at, task)| (GradedStep::Task(at), task.effort.points));
+
+        let mut outcomes = Vec::new();
+        for (at, (step, points)) in outline.steps().zip(questions.chain(tasks)) {
+            if let Some(pair) = pairs.iter().find(|pair| pair.ours == at)
+                && let Some(decision) = played.decisions.get(&pair.theirs)
+            {
+                outcomes.push(Outcome {
+                    step,
+                    played_step: pair.theirs,
+                    points,
+                    at: played.time_of(decision.at),
+                    is_carried: decision.is_carried,
+                    is_doubtful: pair.is_doubtful,
+                });
+            }
+        }
+
+        Evaluation {
+            summary: self.summary(&learner),
+            is_same_work: !self.is_substitute && self.edition.has_work_of(played),
+            flags: changes::flags(self, &script, &pairs, played),
+            learner,
+            outcomes,
+            question_positions,
+        }
+    }
+
+    fn summary(&self, learner: &LearnerReport) -> EditionSummary {
+        let shown = if self.main.is_built_in() {
+            self.edition
+        } else {
+            self.main
+        };
+        // The student's version of PostgreSQL may have other steps than the default one.
+        let script = self.corrected(&self.edition.scenario.script, &self.main.scenario.script);
+        EditionSummary {
+            max_points: max_points_of(&script).max(learner.max_points),
+            ..EditionSummary::of(shown)
+        }
+    }
+
+    /// A script of the chosen edition, with the teacher's corrections to the answers and points.
+    fn corrected(&self, original: &Script, main: &Script) -> Script {
+        let mut script = original.clone();
+        if self.main.is_built_in() || std::ptr::eq(self.edition, self.main) {
+            return script;
+        }
+        if self.is_substitute {
+            // Steps that the teacher has removed must not raise the maximum of the class.
+            for step in &mut script.steps {
+                step.points = Some(0);
+            }
+        }
+
+        let ours = Outline::of(main);
+        let theirs = Outline::of(original);
+        // A built-in edition has no points of the teacher's to keep.
+        let takes_points = |pair: &&Pair| !pair.is_doubtful || self.edition.is_built_in();
+        for pair in ours.pair_goals_across_editions(&theirs).iter().filter(takes_points) {
+            script.steps[task_of_goal(original, pair.theirs)].points = main.steps[task_of_goal(main, pair.ours)].points;
+        }
+        for pair in ours.pair_questions(&theirs).iter().filter(takes_points) {
+            let Step { name, kind, points, .. } = &main.steps[pair.ours];
+            let step = &mut script.steps[pair.theirs];
+            step.points = *points;
+
+            let is_certain = !pair.is_doubtful && !pair.has_guessed_choices;
+            if is_certain && !self.main.is_released && !asks_for_cause(original, pair.theirs) {
+                step.name.clone_from(name);
+                step.kind.clone_from(kind);
+            }
+        }
+        script
+    }
+}
+
+/// The answer to this question follows from the fault that was played, so no other edition can correct it.
+fn asks_for_cause(script: &Script, question: usize) -> bool {
+    let previous = script.steps[..question].last();
+    script.drill.is_some() && previous.is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }))
+}
+
+fn enter_results(script: &mut Script, pairs: &[Pair], played: &ReplayedHandIn) {
+    let record = &played.script.learner;
+    script.learner = record.clone();
+    script.learner.attempt = None;
+    script.learner.steps.clear();
+    for pair in pairs {
+        let result = pair.translate(record.of_step(pair.theirs, played.now));
+        script.learner.steps.insert(pair.ours, result);
+    }
+
+    script.drill.clone_from(&played.script.drill);
+    script.hand_in = Some(played.hand_in.clone());
+}
