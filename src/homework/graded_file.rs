@@ -90,10 +90,12 @@ impl GradedFile {
 
     fn flag_damage(&mut self, played: &ReplayedHandIn) {
         let Some(why) = &played.damage else { return };
-        self.add_flag(
-            FlagKind::DamagedFile,
-            format!("{why}; graded up to {}", played.now.format_elapsed()),
-        );
+        let kind = if played.is_newer {
+            FlagKind::NewerReplab
+        } else {
+            FlagKind::DamagedFile
+        };
+        self.add_flag(kind, format!("{why}; graded up to {}", played.now.format_elapsed()));
 
         // A seat writes each result at once, and no upload can have cut its file off.
         if played.is_unclosed && login_of_seat(&self.result.file).is_some() {

@@ -255,6 +255,7 @@ pub enum FlagKind {
     OtherEdition,
     OtherSeed,
     UnconfirmedResults,
+    NewerReplab,
 }
 
 impl FlagKind {
@@ -273,6 +274,7 @@ impl FlagKind {
             Self::OtherEdition => "other edition",
             Self::OtherSeed => "other seed",
             Self::UnconfirmedResults => "unconfirmed results",
+            Self::NewerReplab => "newer replab",
         }
     }
 }

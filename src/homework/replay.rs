@@ -49,6 +49,8 @@ pub struct ReplayedHandIn {
     pub damage: Option<String>,
     /// Whether the only damage is that its lab didn't close it.
     pub is_unclosed: bool,
+    /// Whether the rest is unreadable only because a newer replab wrote it.
+    pub(super) is_newer: bool,
     /// The ID of the lab in which the attempt began.
     pub first_lab: String,
     pub is_resumed: bool,
@@ -104,6 +106,7 @@ pub fn replay_hand_in(bytes: &[u8], is_overdue: &dyn Fn() -> bool) -> Option<Res
 
     match bounded::read_messages(bytes, visit) {
         Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
+        Ok((_, Some(ReadError::Newer(why)))) if replay.messages == 0 => Some(Err(why.to_string())),
         Ok((header, error)) => Some(replay.finish(&header, error)),
         Err(RecordingError::Foreign) => None,
         Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
@@ -221,6 +224,7 @@ impl Replay {
             identity: self.identity.finalize().to_vec(),
             damage,
             is_unclosed: matches!(error, Some(ReadError::NoEnd)),
+            is_newer: matches!(error, Some(ReadError::Newer(_))),
             is_resumed: self.is_resumed,
             work_began: self.work_began,
             decisions: self.decisions,

@@ -3,7 +3,7 @@
 use replab_model::Stamp;
 use replab_model::cluster::messages::Msg;
 
-use crate::{ChainLink, Header, RecordingError, decompress_at_most, lines, parse_message, read_header};
+use crate::{ChainLink, ChunkError, Header, RecordingError, decompress_at_most, lines, parse_message, read_header};
 
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 /// A chunk has a megabyte and one more message. The largest message is the first, with the lesson.
@@ -17,6 +17,9 @@ pub enum ReadError<E> {
     /// The file is damaged, or exceeds a limit.
     #[error("{0}")]
     Damaged(String),
+    /// See [`ChunkError::Newer`].
+    #[error("{0}")]
+    Newer(ChunkError),
     /// Everything could be read, but the end marker is missing.
     #[error("it has no end marker: the lab was still running, replab was killed, or the file was cut off")]
     NoEnd,
@@ -75,7 +78,10 @@ fn read_chunks<E>(
         }
 
         for line in lines {
-            let (at, msg) = parse_message(line).map_err(|why| unreadable(&why))?;
+            let (at, msg) = parse_message(line).map_err(|why| match why {
+                ChunkError::Damaged(why) => unreadable(&why),
+                newer @ ChunkError::Newer(_) => ReadError::Newer(newer),
+            })?;
             if at < last_at {
                 return Err(Damaged(format!("its timestamps go backward in part {part}")));
             }

@@ -10,7 +10,9 @@ use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::Msg;
 use replab_model::{Lab, LabStage, Shared, Stamp, update};
 
-use crate::{ChainLink, ChunkLocation, Header, RecordingError, compress, decompress, read_chunk, read_header};
+use crate::{
+    ChainLink, ChunkError, ChunkLocation, Header, RecordingError, compress, decompress, read_chunk, read_header,
+};
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
@@ -67,7 +69,7 @@ struct Keyframe {
 #[derive(Clone, Debug, Default)]
 pub struct RecordingIndex {
     pub header: Header,
-    /// Where it is damaged, and how, if it is: nothing after that can be shown.
+    /// Why it can't be shown to its end: it is damaged, or a newer replab wrote it.
     pub damage: Option<String>,
     /// The length of the undamaged prefix, in bytes.
     pub valid_len: usize,
@@ -101,7 +103,10 @@ impl RecordingIndex {
             let ReplayedChunk { span, lab_after, len } = match replay_chunk(&bytes[offset..], &chain, &lab) {
                 Ok(chunk) => chunk,
                 Err(why) => {
-                    index.damage = Some(format!("part {} is damaged: {why}", chain.member));
+                    index.damage = Some(match why {
+                        ChunkError::Damaged(why) => format!("part {} is damaged: {why}", chain.member),
+                        newer @ ChunkError::Newer(_) => newer.to_string(),
+                    });
                     break;
                 }
             };
@@ -240,15 +245,15 @@ struct ReplayedChunk {
 }
 
 /// Reads the chunk at the start of `bytes`, which must be the next one of `chain`, and applies it to a copy of the lab.
-fn replay_chunk(bytes: &[u8], chain: &ChainLink, before: &Lab) -> Result<ReplayedChunk, String> {
+fn replay_chunk(bytes: &[u8], chain: &ChainLink, before: &Lab) -> Result<ReplayedChunk, ChunkError> {
     let chunk = read_chunk(bytes)?;
-    chain.verify_matches(&chunk.link)?;
+    chain.verify_matches(&chunk.link).map_err(ChunkError::Damaged)?;
 
     let from = chunk.messages.first().map(|(at, _)| *at);
     let to = chunk.messages.last().map(|(at, _)| *at);
     Ok(ReplayedChunk {
         span: from.zip(to),
-        lab_after: apply_chunk(before, chunk.messages)?,
+        lab_after: apply_chunk(before, chunk.messages).map_err(ChunkError::Damaged)?,
         len: chunk.len,
     })
 }
@@ -356,7 +361,7 @@ impl RecordingPlayer {
                 return Ok(None);
             };
             let bytes = source.read_chunk_bytes(location).map_err(|error| error.to_string())?;
-            self.rest = read_chunk(&bytes)?.messages;
+            self.rest = read_chunk(&bytes).map_err(|error| error.to_string())?.messages;
             self.rest.reverse();
             self.next_chunk += 1;
         }

@@ -12,6 +12,7 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use replab_model::Stamp;
 use replab_model::cluster::messages::Msg;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -25,7 +26,7 @@ pub mod shipped;
 pub use home::Home;
 pub use keyframes::{RecordingIndex, RecordingPlayer};
 
-/// The version of the format. It is incremented when an older replab could not read what a newer one writes.
+/// The version of the format. It is incremented when the file's structure changes.
 pub const FORMAT: u32 = 2;
 /// A chunk is closed after this many milliseconds, or at [`CHUNK_BYTES`]: a crash of replab loses no more than that.
 const CHUNK_MS: u64 = 2_000;
@@ -112,9 +113,29 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
 
+/// Why a chunk can't be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ChunkError {
+    #[error("{0}")]
+    Damaged(String),
+    /// Its checksum and its JSON are valid, but this replab doesn't know one of its messages. Releases add messages,
+    /// commands and rules without changing [`FORMAT`].
+    #[error("a newer replab wrote it, so upgrade replab to read it ({0:.100})")]
+    Newer(String),
+}
+
+impl ChunkError {
+    fn damaged(why: impl std::fmt::Display) -> Self {
+        Self::Damaged(why.to_string())
+    }
+}
+
 /// Generic readers call this too, so that the large deserialiser isn't compiled again in each crate that uses them.
-fn parse_message(line: &[u8]) -> serde_json::Result<(Stamp, Msg)> {
-    serde_json::from_slice(line)
+fn parse_message(line: &[u8]) -> Result<(Stamp, Msg), ChunkError> {
+    serde_json::from_slice(line).map_err(|why| match serde_json::from_slice::<(Stamp, IgnoredAny)>(line) {
+        Ok(_) => ChunkError::Newer(why.to_string()),
+        Err(_) => ChunkError::damaged(why),
+    })
 }
 
 fn digest(gzip_member: &[u8]) -> String {
@@ -232,12 +253,11 @@ pub struct DecodedChunk {
 }
 
 /// Reads the chunk at the start of `bytes`. The error says what is wrong with it.
-pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, String> {
-    let to_message = |error: serde_json::Error| error.to_string();
-    let (text, len) = decompress(bytes).map_err(|error| error.to_string())?;
+pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, ChunkError> {
+    let (text, len) = decompress(bytes).map_err(ChunkError::damaged)?;
     let mut lines = lines(&text);
-    let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(to_message)?;
-    let messages = lines.map(parse_message).collect::<Result<_, _>>().map_err(to_message)?;
+    let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(ChunkError::damaged)?;
+    let messages = lines.map(parse_message).collect::<Result<_, _>>()?;
     Ok(DecodedChunk { link, messages, len })
 }
 

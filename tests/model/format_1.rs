@@ -362,9 +362,9 @@ fn missing_end_marker_is_reported() {
     }
 }
 
-/// Nothing in the file is trusted: anything unparsable counts as damage.
+/// Nothing in the file is trusted: the replay stops at anything unparsable.
 #[test]
-fn unknown_messages_count_as_damage() {
+fn unknown_messages_end_the_replay() {
     for line in [
         "7",
         "[]",
@@ -374,14 +374,7 @@ fn unknown_messages_count_as_damage() {
     ] {
         let recording = format_1::migrate(old(true, &["[7,\"Tick\"]".to_owned(), line.to_owned()]));
         let (reel, _) = RecordingIndex::load(&recording).unwrap();
-        assert!(
-            reel.damage
-                .as_deref()
-                .unwrap_or_default()
-                .starts_with("part 2 is damaged: "),
-            "{line}: {:?}",
-            reel.damage
-        );
+        assert!(reel.damage.is_some(), "{line}");
     }
 }
 

@@ -4,6 +4,7 @@ mod changing_terms;
 mod corrections;
 mod drills;
 mod editions;
+mod newer_files;
 mod random_terms;
 mod saved_tasks;
 mod students;
