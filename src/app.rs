@@ -565,7 +565,7 @@ async fn run_lab_on_screen(
 /// still closed.
 async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report, mode: &RunMode) -> Result<()> {
     let lab = session.lab.clone();
-    let recording = session.recorder.as_ref().map(|recorder| recorder.path.clone());
+    let recording = session.recorder.as_ref().and_then(Recorder::written_path);
     let mut recorder = session.recorder.take();
     if let Some(recorder) = &mut recorder {
         recorder.close();

@@ -2,7 +2,7 @@
 //! the lab continues. Only a hand-in is kept in memory instead, until it can be written.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek as _, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -47,6 +47,8 @@ pub struct Recorder {
     /// The file, open for reading too.
     pub file: File,
     pub path: PathBuf,
+    /// What was at `path` before. It stays until the lab has started, and `file` is a temporary one until then.
+    earlier_file: Option<File>,
     /// Why it ended early, if it did.
     pub ended: Option<String>,
     /// Whether the end marker was written.
@@ -118,6 +120,12 @@ impl Recorder {
             }
         };
 
+        let mut earlier_file = None;
+        if file.metadata()?.len() > 0 {
+            let temporary = tempfile::tempfile_in(path.with_file_name(".")).or_else(|_| tempfile::tempfile())?;
+            earlier_file = Some(std::mem::replace(&mut file, temporary));
+        }
+
         let bytes = encode_header(&header);
         file.write_all(&bytes)?;
         let written = bytes.len() as u64;
@@ -125,6 +133,7 @@ impl Recorder {
             index: RecordingIndex::new(header),
             file,
             path,
+            earlier_file,
             ended: None,
             closed: false,
             full: false,
@@ -134,6 +143,28 @@ impl Recorder {
             written,
             limit,
         })
+    }
+
+    /// Overwrites the file that had the recording's name, if there was one. Call this once the lab has started.
+    pub fn replace_earlier_file(&mut self) {
+        if let Some(target) = self.earlier_file.take()
+            && let Err(error) = self.move_into(target)
+        {
+            self.stop_recording_early(error.to_string());
+        }
+    }
+
+    fn move_into(&mut self, mut target: File) -> io::Result<()> {
+        target.set_len(0)?;
+        self.file.rewind()?;
+        io::copy(&mut self.file, &mut target)?;
+        self.file = target;
+        Ok(())
+    }
+
+    /// Where the recording is; None while an earlier file is still there.
+    pub fn written_path(&self) -> Option<PathBuf> {
+        self.earlier_file.is_none().then(|| self.path.clone())
     }
 
     /// Records a message. Must be called before the message is applied to the lab.
@@ -234,7 +265,7 @@ impl Recorder {
     }
 }
 
-/// Creates or empties a file, unless another lab is recording into it.
+/// Creates or opens a file, unless another lab is recording into it.
 fn create_locked(path: &Path) -> io::Result<File> {
     if is_in_use(path) {
         return Err(io::Error::other("a running lab is writing it; choose another name"));
@@ -245,7 +276,7 @@ fn create_locked(path: &Path) -> io::Result<File> {
         .read(true)
         .write(true)
         .create(true)
-        .truncate(true)
+        .truncate(false)
         .mode(0o600)
         .open(path)?;
 
@@ -267,7 +298,7 @@ impl Drop for Recorder {
     fn drop(&mut self) {
         self.close();
         // Closing the file isn't enough while a child that is just starting holds a copy of its descriptor.
-        let _ = self.file.unlock();
+        let _ = self.earlier_file.as_ref().unwrap_or(&self.file).unlock();
     }
 }
 

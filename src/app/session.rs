@@ -284,6 +284,11 @@ impl LabSession {
         // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
         let is_routine = msg.can_delay_redraw() && msg != Msg::Tick;
         let effects = update(&mut self.lab, at, msg);
+        if self.lab.shared.stage == LabStage::Live
+            && let Some(recorder) = &mut self.recorder
+        {
+            recorder.replace_earlier_file();
+        }
         self.follow_update(effects, is_routine);
     }
 

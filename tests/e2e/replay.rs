@@ -319,3 +319,28 @@ fn replay_errors_are_reported() {
         assert!(out.status.code() == Some(2) && printed.contains(part), "{printed}");
     }
 }
+
+#[lab_test]
+fn record_replaces_a_file_only_once_the_lab_has_started() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let earlier = include_bytes!("../released/02284adf/lesson-71/first-task.replab");
+    let file = env.path().join("a.replab");
+    std::fs::write(&file, earlier).unwrap();
+    let lesson = "title = 'T'\nsummary = 'S'\ncluster.standbys = 0\nstep = [{ say = 'Hello.' }]";
+    std::fs::write(env.path().join("l.toml"), lesson).unwrap();
+    let play = |setting: &str| {
+        let mut replab = env.replab(&["play", "l.toml", "--headless", "--record", "a.replab", "--set", setting]);
+        replab.current_dir(env.path()).output().unwrap()
+    };
+
+    // Only the server knows that this value is invalid.
+    let failed = play("timezone=Nowhere");
+    assert_eq!(failed.status.code(), Some(4), "{failed:?}");
+    assert!(std::fs::read(&file).unwrap() == earlier);
+
+    assert!(play("timezone=UTC").status.success());
+    let (index, _) = replab_recording::RecordingIndex::load(&std::fs::read(&file).unwrap()).unwrap();
+    assert_eq!((index.header.title.as_deref(), index.damage), (Some("T"), None));
+}
