@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use replab_scenario::regular_file;
 
@@ -26,6 +26,18 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.persist(path).map_err(|error| error.error)?;
     Ok(())
+}
+
+/// Renames `a.html` to `a.LABEL-1.html`, or to the next free number. Returns the new path.
+pub fn move_to_backup(path: &Path, label: &str) -> io::Result<PathBuf> {
+    let extension = path.extension().unwrap_or_default().display();
+    let unused_name = (1..1_000)
+        .map(|n| path.with_extension(format!("{label}-{n}.{extension}")))
+        .find(|name| fs::symlink_metadata(name).is_err());
+    let backup =
+        unused_name.ok_or_else(|| io::Error::other(format!("too many {label} files next to {}", path.display())))?;
+    fs::rename(path, &backup)?;
+    Ok(backup)
 }
 
 /// Treats an error of this kind as success.

@@ -13,7 +13,7 @@ use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::course::{BUILT_IN, Course, CourseLesson};
 use serde::{Deserialize, Serialize};
 
-use crate::app::paths;
+use crate::app::{files, paths};
 
 mod tracker;
 
@@ -262,7 +262,7 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
             Ok((progress, None))
         }
         Err(why) => {
-            let backup = move_to_backup(&path)?;
+            let backup = files::move_to_backup(&path, "damaged")?;
             let path = path.display();
             let backup = backup.display();
             let warning =
@@ -270,16 +270,6 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
             Ok((CourseProgress::default(), Some(warning)))
         }
     }
-}
-
-fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
-    let unused_name = (1..1_000)
-        .map(|n| path.with_extension(format!("damaged-{n}.json")))
-        .find(|name| !name.exists());
-    let backup =
-        unused_name.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
-    fs::rename(path, &backup)?;
-    Ok(backup)
 }
 
 /// Records that a lesson was just completed. Returns the warning of [`load_progress_and_warning`].

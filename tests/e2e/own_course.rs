@@ -225,3 +225,32 @@ fn pages_have_the_title_language_and_direction_of_their_course() {
     browser.until_text("In English.");
     assert_eq!(browser.eval("document.querySelector('article').dir"), "ltr");
 }
+
+#[lab_test]
+fn pages_that_replab_did_not_write_are_kept() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let file = "title = 'C'\npart = [{ title = 'P', lessons = 'l.toml' }]";
+    let dir = course(&env, file, &[("l.toml", &one_text("T", "Hello."))]);
+    let site = env.path().join("site");
+    fs::create_dir(&site).unwrap();
+    for name in ["index.html", "index.backup-1.html", "l.html"] {
+        fs::write(site.join(name), name).unwrap();
+    }
+
+    let command = ["course", "site", "--course", &dir];
+    assert_prints(&env, &command, 0, "index.backup-2.html");
+    assert_eq!(run(&env, &command).0, 0);
+
+    let backups = ["index.backup-2.html", "index.backup-1.html", "l.backup-1.html"];
+    assert_eq!(
+        backups.map(|name| fs::read_to_string(site.join(name)).unwrap()),
+        ["index.html", "index.backup-1.html", "l.html"]
+    );
+    assert_eq!(
+        fs::read_dir(&site).unwrap().count(),
+        6,
+        "replab's own pages get no backup"
+    );
+}

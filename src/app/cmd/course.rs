@@ -21,6 +21,8 @@ use crate::cli::{GlobalOptions, exit};
 mod index;
 
 const INDEX_FILE: &str = "index.html";
+/// The pages of every release have this in their style sheet.
+const OWN_PAGE_MARK: &str = "--text: #1d2530; --dim: #5c6673; --line: #d5dae1;";
 
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
 pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
@@ -97,12 +99,7 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
         }
     }
 
-    write_file(
-        common,
-        &dir.join(INDEX_FILE),
-        FileKind::Other,
-        &index::render(&course, &listed),
-    )?;
+    write_page(common, &dir.join(INDEX_FILE), &index::render(&course, &listed))?;
     Ok(worst)
 }
 
@@ -194,5 +191,20 @@ fn write_lesson_page(
         .close();
 
     let page = html::page_in_language(&course.language, &script.title, &script.summary, body);
-    write_file(common, &dir.join(page_file_name(script)), FileKind::Other, &page)
+    write_page(common, &dir.join(page_file_name(script)), &page)
+}
+
+/// The user has only named the folder, so a page of their own that is in the way is kept under another name.
+fn write_page(common: &GlobalOptions, path: &Path, page: &str) -> Result<()> {
+    if path.is_file() && !fs::read_to_string(path).is_ok_and(|text| text.contains(OWN_PAGE_MARK)) {
+        let name = path.display();
+        let backup =
+            files::move_to_backup(path, "backup").wrap_err_with(|| format!("can't make a backup of {name}"))?;
+        print::print_message(&format!(
+            "{name} wasn't written by replab, so it was renamed to {}. To keep it in place, rename it back, and give \
+             the course a folder of its own",
+            backup.display()
+        ))?;
+    }
+    write_file(common, path, FileKind::Other, page)
 }
