@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::idle::IdleTimer;
 use self::screen::Screen;
-use crate::app::cmd::homework::describe_attempt_rule;
+use crate::app::cmd::homework::{attempt_rule, describe_attempt_rule};
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
@@ -142,8 +142,13 @@ pub async fn show_lab_until_quit(
         _ => None,
     };
     let mut must_start_autoplay = mode.autoplay;
+    // The offer to resume states the rule itself.
+    let mut must_state_rule = live.screen.view.attempt_rule.is_some() && bookmark_to_offer.is_none();
 
     loop {
+        if live.session.lab.shared.stage == LabStage::Live && std::mem::take(&mut must_state_rule) {
+            live.screen.view.add_to_toast(attempt_rule(&course).describe());
+        }
         if let Some(bookmark) = bookmark_to_offer.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
             live.screen.view.windows.push(Box::new(ConfirmWindow {
                 question: Confirmation::Resume(Box::new(bookmark)),

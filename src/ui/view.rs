@@ -606,6 +606,14 @@ impl View {
         });
     }
 
+    /// Shows a sentence without replacing the toast that may be there.
+    pub fn add_to_toast(&mut self, text: &str) {
+        match &mut self.toast {
+            Some(toast) => toast.text = format!("{text} {}", toast.text),
+            None => self.show_toast(Tone::Plain, text),
+        }
+    }
+
     /// Shows why a key does nothing. Always returns None, so that a key handler can return the result.
     pub(super) fn show_refusal(&mut self, why: &str) -> Option<Intent> {
         self.show_toast(Tone::Warn, format!("not now: {why}"));

@@ -159,6 +159,11 @@ impl Window for ConfirmWindow {
         let theme = &view.theme;
         let (title, mut text) = self.title_and_text(model);
         if self.question == Confirmation::Quit
+            && let Some(rule) = &view.attempt_rule
+        {
+            text = format!("{rule} {text}");
+        }
+        if self.question == Confirmation::Quit
             && let Some(script) = model.shared.lesson()
             && let Some(saved) = view.saved_progress.describe(script)
         {

@@ -4,6 +4,7 @@
 use std::fs;
 use std::process::Command;
 
+use replab_scenario::course::AttemptRule;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -404,4 +405,29 @@ fn a_drill_keeps_the_seed_of_its_unfinished_attempt_unless_the_course_has_one() 
             expected
         );
     }
+}
+
+#[lab_test(ci)]
+fn the_rule_for_attempts_is_stated_at_the_start_and_before_quitting() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    teacher(&env, "new hw.toml");
+    fs::create_dir(env.path().join("in")).unwrap();
+    let states_rule = |screen: &str| {
+        let words: Vec<&str> = screen.split_whitespace().collect();
+        AttemptRule::Last
+            .describe()
+            .split(' ')
+            .all(|word| words.contains(&word))
+    };
+
+    let mut ada = start(&env, "hw.toml", "Ada");
+    ada.until("the rule", |screen| states_rule(screen).then_some(()));
+    answer(&mut ada, "2");
+    assert!(!states_rule(&ada.text()));
+    ada.keys("q");
+    ada.until("the rule", |screen| states_rule(screen).then_some(()));
+    ada.keys("d");
+    assert_eq!(ada.exit(), 0);
 }
