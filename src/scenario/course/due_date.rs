@@ -11,19 +11,25 @@ use jiff::{Timestamp, Zoned};
 const EXAMPLES: &str = "\"2027-01-15 18:00 Europe/Berlin\" or \"2027-01-15 18:00+01:00\"";
 
 /// A day such as 01/02/2027 is left out, because it means different things in different countries.
-const DAY_FORMATS: [&str; 10] = [
-    "%Y-%m-%d",
-    "%Y%m%d",
-    "%Y/%m/%d",
-    "%d.%m.%Y",
-    "%d %b %Y",
-    "%d %B %Y",
-    "%b %d %Y",
-    "%B %d %Y",
-    "%a %d %b %Y",
-    "%A %B %d %Y",
+const DAY_FORMATS: [&str; 8] = [
+    "%Y-%m-%d", "%Y%m%d", "%Y/%m/%d", "%d.%m.%Y", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y",
 ];
+const WEEKDAY_FORMATS: [&str; 3] = ["", "%a ", "%A "];
 const TIME_FORMATS: [&str; 4] = ["%H:%M", "%I:%M%p", "%I:%M:%S%p", "%I%p"];
+/// The abbreviations of these zones have only one meaning, unlike CST, IST and PST. They are in POSIX notation, so they
+/// need no time zone database.
+const ABBREVIATED_ZONES: [&str; 10] = [
+    "MST7MDT,M3.2.0,M11.1.0",
+    "EST5EDT,M3.2.0,M11.1.0",
+    "GMT0BST,M3.5.0/1,M10.5.0",
+    "WET0WEST,M3.5.0/1,M10.5.0",
+    "CET-1CEST,M3.5.0,M10.5.0/3",
+    "EET-2EEST,M3.5.0/3,M10.5.0/4",
+    "JST-9",
+    "KST-9",
+    "AEST-10AEDT,M10.1.0,M4.1.0/3",
+    "NZST-12NZDT,M9.5.0,M4.1.0/3",
+];
 
 /// A moment, and the time zone in which it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +93,7 @@ fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {
             None => "the time of day is missing".to_owned(),
         });
     };
-    Ok((local, parse_zone(&zone.join(" "))?))
+    Ok((local, parse_zone(&zone.join(" "), local)?))
 }
 
 /// Also separates the day, the time and the offset in "2027-01-15T18:00+1".
@@ -127,6 +133,7 @@ fn parse_first_words<'a, T>(
 fn parse_day(text: &str) -> Option<Date> {
     let mut days = DAY_FORMATS
         .iter()
+        .flat_map(|day| WEEKDAY_FORMATS.map(|weekday| format!("{weekday}{day}")))
         .filter_map(|format| Date::strptime(format, text).ok());
     days.find(|day| day.year() >= 1000)
 }
@@ -140,11 +147,14 @@ fn parse_time_on(day: Date, text: &str) -> Option<DateTime> {
         return None;
     }
 
-    let typed = TIME_FORMATS.iter().find_map(|format| Time::strptime(format, text).ok());
+    let without_dots = text.to_lowercase().replace(".m.", "m").replace(".m", "m");
+    let typed = TIME_FORMATS
+        .iter()
+        .find_map(|format| Time::strptime(format, &without_dots).ok());
     Some(day.to_datetime(typed.or_else(|| text.parse().ok())?))
 }
 
-fn parse_zone(text: &str) -> Result<TimeZone, String> {
+fn parse_zone(text: &str, local: DateTime) -> Result<TimeZone, String> {
     if text.is_empty() {
         return Err("the time zone is missing".to_owned());
     }
@@ -152,12 +162,24 @@ fn parse_zone(text: &str) -> Result<TimeZone, String> {
         return TimeZone::get(text).map_err(|_| format!("this machine doesn't know the time zone `{text:.40}`"));
     }
 
-    // An abbreviation such as EST would ignore daylight saving time.
     let name = text.to_uppercase().replace(' ', "");
+    if name == "GMT" {
+        return Ok(TimeZone::UTC);
+    }
     let offset = parse_offset(name.trim_start_matches("UTC").trim_start_matches("GMT"));
     offset
         .map(TimeZone::fixed)
+        .or_else(|| zone_with_abbreviation(&name, local))
         .ok_or_else(|| format!("the time zone `{text:.40}` must be a region with a city, or an offset"))
+}
+
+/// The abbreviation must be in use at that time, because somebody who writes EST in July probably means EDT.
+fn zone_with_abbreviation(abbreviation: &str, local: DateTime) -> Option<TimeZone> {
+    let mut zones = ABBREVIATED_ZONES.iter().filter_map(|rules| TimeZone::posix(rules).ok());
+    zones.find(|zone| {
+        let moment = zone.to_ambiguous_timestamp(local).later();
+        moment.is_ok_and(|moment| zone.to_offset_info(moment).abbreviation() == abbreviation)
+    })
 }
 
 /// Reads "+1", "-05" or "+05:30".

@@ -21,9 +21,17 @@ fn offsets_and_zones_give_the_same_moment() {
         "2027-01-15 6:00\u{202f}PM (UTC + 1)",
         "20270115T170000 UTC",
         "2027-01-15 17 UTC",
+        "2027-01-15 17:00 GMT",
+        "2027-01-15 5:00 p.m. UTC",
+        "Friday, 15 January 2027, 17:00 UTC",
+        "Fri, Jan 15, 2027 9 A.M. -08",
+        "Fri 15 Jan 2027, 18:00 CET",
+        "2027-01-15 12:00 est",
     ] {
         let due: DueDate = text.parse().unwrap();
         assert_eq!(due.timestamp().to_string(), "2027-01-15T17:00:00Z", "{text}");
+        let as_printed: DueDate = due.to_string().parse().unwrap();
+        assert_eq!(as_printed.timestamp(), due.timestamp(), "{text}");
     }
 }
 
@@ -43,6 +51,8 @@ fn nothing_is_guessed_and_the_error_names_the_wrong_part() {
         ("2027-01-15 18:00", "time zone"),
         ("2027-01-15 06:00 PM", "time zone"),
         ("2027-07-15 18:00 EST", "EST"),
+        ("2027-01-15 18:00 CEST", "CEST"),
+        ("2027-01-15 18:00 CST", "CST"),
         ("2027-01-15 18:00 Europe/Berln", "Berln"),
         ("2027-01-15 18:00+01:00 UTC", "offset"),
     ] {
