@@ -27,15 +27,8 @@ impl Grades {
         }
 
         let mut students = students::collect(files, &skipped, &rules.enrolled);
-        for extension in &rules.extensions {
-            for student in students
-                .iter_mut()
-                .filter(|student| student.is_called(&extension.student))
-            {
-                student
-                    .extensions
-                    .insert(extension.part.clone(), extension.due.timestamp());
-            }
+        for student in &mut students {
+            grant_extensions(student, &lessons, rules);
         }
 
         for lesson in &mut lessons {
@@ -91,6 +84,22 @@ fn column(name: &str, edition: &EditionSummary, assignment: Option<&Assignment>)
         due: assignment.and_then(|terms| terms.due.as_ref()).map(DueDate::timestamp),
         questions: Vec::new(),
     }
+}
+
+/// The last extension for a part counts, if it is later than the part's own date.
+fn grant_extensions(student: &mut Student, lessons: &[LessonResults], rules: &GradingRules) {
+    for extension in &rules.extensions {
+        if student.is_called(&extension.student) {
+            student
+                .extensions
+                .insert(extension.part.clone(), extension.due.timestamp());
+        }
+    }
+    student.extensions.retain(|part, due| {
+        lessons
+            .iter()
+            .any(|lesson| lesson.part.as_ref() == Some(part) && lesson.due < Some(*due))
+    });
 }
 
 /// Adds a lesson's points to each student.

@@ -156,12 +156,17 @@ impl Student {
         }
     }
 
-    /// Whether a teacher means this student by a login, an ID or a name. Anybody can type a name, so that only counts
-    /// without a platform.
+    /// Whether a teacher means this student by a login, an ID, a name or the table's label. Anybody can type a name, so
+    /// that only counts without a platform.
     pub fn is_called(&self, name: &str) -> bool {
         let own_name = self.platform_name.as_ref().unwrap_or(&self.name);
-        self.platform_id.as_deref() == Some(name)
-            || students::comparable_name(own_name) == students::comparable_name(name)
+        let mut names = vec![own_name.clone()];
+        if let Some(id) = &self.platform_id {
+            names.extend([format!("{own_name} ({id})"), self.label()]);
+        }
+
+        let wanted = students::comparable_name(name);
+        self.platform_id.as_deref() == Some(name) || names.iter().any(|own| students::comparable_name(own) == wanted)
     }
 
     /// When this lesson is due for them.

@@ -16,7 +16,7 @@ mod language;
 
 pub use attempt_rule::AttemptRule;
 pub use due_date::DueDate;
-pub use extensions::Extension;
+pub use extensions::{Extension, is_extensions_file, read_extensions};
 pub use language::Language;
 
 /// The name of the file that makes a folder a course.

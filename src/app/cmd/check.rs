@@ -1,10 +1,10 @@
-//! `replab check`: validates lessons and courses without starting a lab.
+//! `replab check`: validates lessons, courses and lists of extensions without starting a lab.
 
 use std::path::Path;
 
 use color_eyre::eyre::Result;
 use replab_model::escape_control_chars;
-use replab_scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file};
+use replab_scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file, is_extensions_file, read_extensions};
 use replab_scenario::{Consent, Diagnostics, LoadError, Severity};
 use serde_json::json;
 
@@ -16,9 +16,17 @@ use crate::cli::{GlobalOptions, exit};
 pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
-    let results = files
-        .iter()
-        .flat_map(|name| check_lesson_or_course(name, common.consent()));
+    let mut results = Vec::new();
+    for name in files {
+        if is_extensions_file(Path::new(name)) {
+            let course = common.open_course()?;
+            let checked = read_extensions(Path::new(name), course.dir.is_some().then_some(&course));
+            results.push((name.clone(), checked.map(|(_, warnings)| warnings)));
+        } else {
+            results.extend(check_lesson_or_course(name, common.consent()));
+        }
+    }
+
     for (file, checked) in results {
         let diagnostics = match checked {
             Ok(found) => found,

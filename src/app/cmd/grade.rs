@@ -9,7 +9,8 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
 use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
 use replab_homework::{GradedFile, Grades, GradingRules, Lessons, MAX_FILE_BYTES, SkippedFile, replay_hand_in};
-use replab_scenario::course::Course;
+use replab_scenario::Diagnostics;
+use replab_scenario::course::{Course, Extension, read_extensions};
 
 use crate::app::print::{print, print_json, print_message};
 use crate::cli::output_file::{self, FileKind};
@@ -29,9 +30,9 @@ const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Grades the hand-ins. Flags and skipped files don't change the exit code.
 pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let course = common.open_course()?;
-    let extensions = match &args.extensions {
-        Some(path) => course.read_extensions(path)?,
-        None => Vec::new(),
+    let (extensions, extension_warnings) = match &args.extensions {
+        Some(path) => read_extensions(path, Some(&course))?,
+        None => (Vec::new(), Diagnostics::default()),
     };
     let lessons = Lessons::load(&args.lessons, &course)?;
     let mut found = find_files(&args.folders)?;
@@ -62,15 +63,10 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     }
 
     warn_of_impossible_offsets(&course)?;
-    for extension in &rules.extensions {
-        let name = &extension.student;
-        let count = grades.students.iter().filter(|student| student.is_called(name)).count();
-        if count != 1 {
-            print_message(&format!(
-                "the extension for \"{name}\" applies to {count} students: use the login, name or ID that the table shows"
-            ))?;
-        }
+    for warning in &extension_warnings.shown {
+        print_message(&format!("{warning}\n"))?;
     }
+    warn_of_unclear_names(&rules.extensions, &grades)?;
 
     if !has_hand_ins {
         bail!(UsageError(
@@ -100,6 +96,35 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         Some(error) => Err(error),
         None => Ok(exit::OK),
     }
+}
+
+fn warn_of_unclear_names(extensions: &[Extension], grades: &Grades) -> Result<()> {
+    for (position, extension) in extensions.iter().enumerate() {
+        let name = &extension.student;
+        let part = &extension.part;
+        let students: Vec<_> = grades
+            .students
+            .iter()
+            .filter(|student| student.is_called(name))
+            .collect();
+        let [student] = students[..] else {
+            print_message(&format!(
+                "the extension for \"{name}\" applies to {} students: use the login, name or ID that the table shows",
+                students.len()
+            ))?;
+            continue;
+        };
+
+        for earlier in &extensions[..position] {
+            let other_name = &earlier.student;
+            if earlier.part == *part && other_name != name && student.is_called(other_name) {
+                print_message(&format!(
+                    "\"{other_name}\" and \"{name}\" are the same student, so only the last extension for \"{part}\" counts"
+                ))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn warn_of_impossible_offsets(course: &Course) -> Result<()> {

@@ -315,6 +315,56 @@ fn a_mistyped_extension_is_reported() {
     }
 }
 
+fn extension(student: &str, year: u32) -> String {
+    format!("[[extension]]\nstudent = '{student}'\npart = 'Week 1'\ndue = {year}-02-01T00:00:00Z\n")
+}
+
+#[test]
+fn an_extension_either_takes_effect_or_gets_a_warning() {
+    let desk = desk_with_course(&[("ada_4711_98765_hw.replab", played("Lovelace", 11, 1))]);
+    for (file, is_extended, has_warning) in [
+        (extension("ada (4711)", 2026), true, false),
+        (extension("ada (4711) as Lovelace", 2026), true, false),
+        (extension("ada", 2025), false, true),
+        (extension("ada", 2026) + &extension("ada", 2027), true, true),
+        (extension("ada", 2026) + &extension("4711", 2027), true, true),
+    ] {
+        desk.write("later.toml", &file);
+        let output = desk.run("grade in --course . --extensions later.toml --json");
+        assert_eq!(
+            (output.status.code(), !output.stderr.is_empty()),
+            (Some(0), has_warning),
+            "{file}"
+        );
+        let student = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["students"][0];
+        assert_eq!(
+            [student["points_on_time"] == 5, student["extensions"] != json!({})],
+            [is_extended; 2],
+            "{file}"
+        );
+    }
+}
+
+#[test]
+fn check_recognises_a_list_of_extensions() {
+    let desk = desk_with_course(&[]);
+    for (file, options, expected) in [
+        (extension("ada", 2026), "", json!([])),
+        (extension("ada", 2025), COURSE, json!(["warning"])),
+        (extension("ada", 2026).replace("Week", "Day"), COURSE, json!(["error"])),
+        (extension("ada", 2026).replace('Z', ""), "", json!(["error"])),
+    ] {
+        desk.write("later.toml", &file);
+        let rows: Vec<Value> =
+            serde_json::from_slice(&desk.run(&format!("check later.toml --json{options}")).stdout).unwrap();
+        assert_eq!(
+            rows.iter().map(|row| row["severity"].clone()).collect::<Value>(),
+            expected,
+            "{file}"
+        );
+    }
+}
+
 #[test]
 fn the_gradebook_has_canvas_ids_and_no_zero_without_a_due_date() {
     let desk = Desk::new(&[
