@@ -63,13 +63,15 @@ pub(super) enum GradedStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outcome {
     pub step: GradedStep,
-    /// The step's index in the student's own lesson.
-    pub played_step: usize,
+    /// The step's index in the edition that it was graded by.
+    pub edition_step: usize,
     pub points: u32,
     pub at: Timestamp,
     pub is_carried: bool,
     /// Whether it answers a question that seems to have been replaced since. A bookmark drops such a result.
     pub is_doubtful: bool,
+    /// Whether the teacher's main edition has another question or task in its place.
+    pub is_replaced: bool,
 }
 
 impl AttemptPart {
@@ -145,7 +147,9 @@ fn first_outcomes(parts: &[&AttemptPart], until: Timestamp) -> impl Iterator<Ite
     for (index, part) in parts.iter().enumerate() {
         for outcome in part.outcomes.iter().filter(|outcome| outcome.at <= until) {
             let (source, earliest) = first.entry(outcome.step).or_insert((index, *outcome));
-            if (outcome.is_doubtful, outcome.at) < (earliest.is_doubtful, earliest.at) {
+            // The teacher may have replaced a step because nobody could get it right.
+            let is_second_chance = earliest.is_replaced && earliest.points == 0 && !outcome.is_replaced;
+            if is_second_chance || (outcome.is_doubtful, outcome.at) < (earliest.is_doubtful, earliest.at) {
                 *source = index;
                 *earliest = *outcome;
             }

@@ -6,7 +6,7 @@ use replab_model::vocabulary::text::clip_chars;
 use crate::lessons::Choice;
 use crate::pairing::{Outline, Pair, task_of_goal};
 use crate::steps::first_changed_step;
-use crate::work::first_changed_work;
+use crate::work::{first_changed_work, work_until_answer};
 use crate::{Flag, FlagKind, ReplayedHandIn};
 
 const ADD_EDITION: &str =
@@ -17,8 +17,8 @@ pub(super) fn flags(choice: &Choice, script: &Script, pairs: &[Pair], played: &R
     let mut flags = Vec::from_iter(changed_lesson_flag(choice, script, pairs, played));
     if choice.is_substitute {
         let why = format!(
-            "the student played the built-in lesson, whose questions or tasks differ from those of {}. Only the steps \
-             that both have earn points. If you never assigned the built-in lesson, remove this file",
+            "the student played the built-in lesson, whose questions or tasks differ from those of {}. The steps that both \
+             have were judged by the built-in goals. If you never assigned the built-in lesson, remove this file",
             choice.name()
         );
         flags.push(Flag::new(FlagKind::OtherEdition, why));
@@ -46,15 +46,18 @@ fn changed_lesson_flag(choice: &Choice, script: &Script, pairs: &[Pair], played:
     let mut why = format!("it differs from {} in {what}; {effect}", choice.name());
     let uncertain = pairs
         .iter()
-        .find(|pair| is_uncertain_regrade(script, pair, &played.script));
+        .find(|pair| is_uncertain_regrade(choice, script, pair, played));
     if let Some(pair) = uncertain {
         why += &format!(
-            ". Both the wording and the right answer of {} differ, so check this student's answer",
+            ". The right answer to {} differs, and so does its wording or its setup, so check this student's answer",
             describe_step(script, pair.ours)
         );
     }
     if !is_same_work || uncertain.is_some_and(|pair| pair.has_guessed_choices) {
         why += &format!(". {ADD_EDITION}");
+        if played.script.title != choice.main.title() {
+            why += ". Both files need the same title";
+        }
     }
     Some(Flag {
         kind: FlagKind::ChangedLesson,
@@ -100,15 +103,25 @@ fn describe_step(script: &Script, at: usize) -> String {
 }
 
 /// Whether an answer is now judged differently, and the reason may be a different question instead of a corrected key.
-fn is_uncertain_regrade(script: &Script, pair: &Pair, played: &Script) -> bool {
-    let (Some(ours), Some(theirs)) = (script.question_at_step(pair.ours), played.question_at_step(pair.theirs)) else {
+fn is_uncertain_regrade(choice: &Choice, script: &Script, pair: &Pair, played: &ReplayedHandIn) -> bool {
+    let Some((ours, theirs)) = script
+        .question_at_step(pair.ours)
+        .zip(played.script.question_at_step(pair.theirs))
+    else {
         return false;
     };
     let is_right = first_answer(script, pair.ours) == Some(ours.answer);
-    let was_right = first_answer(played, pair.theirs) == Some(theirs.answer);
-    let has_same_wording =
-        ours.text == theirs.text && ours.choices.iter().all(|choice| theirs.choices.contains(choice));
-    is_right != was_right && !has_same_wording
+    let was_right = first_answer(&played.script, pair.theirs) == Some(theirs.answer);
+    if is_right == was_right {
+        return false;
+    }
+
+    let main = choice.main.script_for(played);
+    let setup = work_until_answer(&played.script, pair.theirs);
+    let has_same_setup =
+        (0..main.steps.len()).any(|at| main.question_at_step(at) == Some(ours) && work_until_answer(main, at) == setup);
+    let has_same_wording = ours.text == theirs.text && ours.choices.iter().all(|text| theirs.choices.contains(text));
+    !(has_same_wording && has_same_setup && choice.main.has_cluster_of(played))
 }
 
 fn first_answer(script: &Script, question: usize) -> Option<usize> {

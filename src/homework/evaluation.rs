@@ -17,6 +17,7 @@ use crate::{Flag, ReplayedHandIn, changes};
 pub(super) struct Evaluation {
     pub learner: LearnerReport,
     pub outcomes: Vec<Outcome>,
+    pub outline: Outline,
     /// The position in the main edition of each of the report's questions.
     pub question_positions: Vec<usize>,
     pub summary: EditionSummary,
@@ -67,6 +68,7 @@ impl Choice<'_> {
         let tasks = main.task_positions(&outline).into_iter().zip(&learner.tasks);
         let tasks = tasks.map(|(at, task)| (GradedStep::Task(at), task.effort.points));
 
+        let unchanged = main.certain_pairs(&outline);
         let mut outcomes = Vec::new();
         for (at, (step, points)) in outline.steps().zip(questions.chain(tasks)) {
             if let Some(pair) = pairs.iter().find(|pair| pair.ours == at)
@@ -74,11 +76,12 @@ impl Choice<'_> {
             {
                 outcomes.push(Outcome {
                     step,
-                    played_step: pair.theirs,
+                    edition_step: at,
                     points,
                     at: played.time_of(decision.at),
                     is_carried: decision.is_carried,
                     is_doubtful: pair.is_doubtful,
+                    is_replaced: !self.main.is_built_in() && unchanged.iter().all(|pair| pair.theirs != at),
                 });
             }
         }
@@ -89,11 +92,16 @@ impl Choice<'_> {
             flags: changes::flags(self, &script, &pairs, played),
             learner,
             outcomes,
+            outline,
             question_positions,
         }
     }
 
     fn summary(&self, learner: &LearnerReport) -> EditionSummary {
+        if self.is_substitute {
+            return EditionSummary::of(self.main);
+        }
+
         let shown = if self.main.is_built_in() {
             self.edition
         } else {
@@ -120,10 +128,16 @@ impl Choice<'_> {
             }
         }
 
+        let corrects_answers = !self.main.is_released;
+        if corrects_answers {
+            take_answers_by_text(&mut script, main);
+        }
+
         let ours = Outline::of(main);
         let theirs = Outline::of(original);
-        // A built-in edition has no points of the teacher's to keep.
-        let takes_points = |pair: &&Pair| !pair.is_doubtful || self.edition.is_built_in();
+        // Between releases, a step with quite different words has only been rewritten.
+        let are_releases = self.edition.is_built_in() && !self.is_substitute;
+        let takes_points = |pair: &&Pair| !pair.is_doubtful || are_releases;
         for pair in ours.pair_goals_across_editions(&theirs).iter().filter(takes_points) {
             script.steps[task_of_goal(original, pair.theirs)].points = main.steps[task_of_goal(main, pair.ours)].points;
         }
@@ -133,12 +147,31 @@ impl Choice<'_> {
             step.points = *points;
 
             let is_certain = !pair.is_doubtful && !pair.has_guessed_choices;
-            if is_certain && !self.main.is_released && !asks_for_cause(original, pair.theirs) {
+            if is_certain && corrects_answers && !asks_for_cause(original, pair.theirs) {
                 step.name.clone_from(name);
                 step.kind.clone_from(kind);
             }
         }
         script
+    }
+}
+
+/// Corrects the answers even of those questions whose other choices have changed too much to be paired.
+fn take_answers_by_text(script: &mut Script, main: &Script) {
+    let keys: Vec<_> = (0..main.steps.len())
+        .filter_map(|at| main.question_at_step(at))
+        .collect();
+    for at in 0..script.steps.len() {
+        if !asks_for_cause(script, at)
+            && let StepKind::Ask(question) = &mut script.steps[at].kind
+            && let [key] = keys.iter().filter(|key| key.text == question.text).collect::<Vec<_>>()[..]
+            && let Some(answer) = question
+                .choices
+                .iter()
+                .position(|choice| choice == key.correct_choice())
+        {
+            question.answer = answer;
+        }
     }
 }
 

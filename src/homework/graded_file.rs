@@ -68,7 +68,6 @@ impl GradedFile {
                 started: played.started.map(|at| at.to_string()).unwrap_or_default(),
                 replab: played.version.clone(),
                 part,
-                outline: played.outline.clone(),
                 ..GradedHandIn::default()
             },
         }
@@ -81,6 +80,7 @@ impl GradedFile {
         let result = &mut self.result;
         result.lesson = Some(choice.name().to_owned());
         result.flags.extend(evaluation.flags);
+        result.outline = evaluation.outline;
         result.question_positions = evaluation.question_positions;
         result.part.outcomes = evaluation.outcomes;
         result.part.is_same_work = evaluation.is_same_work;

@@ -206,7 +206,7 @@ pub struct GradedHandIn {
     pub points_on_time: u32,
     #[serde(skip)]
     pub part: AttemptPart,
-    /// The lesson as the student had it.
+    /// The edition that it was graded by.
     #[serde(skip)]
     outline: pairing::Outline,
     /// The position in the lesson's main edition of each question of `learner`.

@@ -167,11 +167,12 @@ impl Outline {
 
     /// Also pairs the goals that have changed, unless theirs is unidentified. Such a goal may be easier than ours.
     pub fn pair_goals_across_editions(&self, theirs: &Self) -> Vec<Pair> {
-        let rules: [Rule<Goal>; 4] = [
+        let rules: [Rule<Goal>; 5] = [
             |ours, theirs, _| ours.digest == theirs.digest,
             |ours, theirs, _| ours.task == theirs.task,
-            |_, theirs, is_same_position| is_same_position && theirs.task.is_some(),
+            |ours, theirs, is_same_position| is_same_position && ours.is_similar_to(theirs),
             |ours, theirs, _| ours.is_similar_to(theirs),
+            |_, theirs, is_same_position| is_same_position && theirs.task.is_some(),
         ];
         let pairs = pair_by_rules(&self.goals, &theirs.goals, &rules);
         pairs.map(|(ours, theirs)| ours.pair_with(theirs)).collect()

@@ -88,22 +88,23 @@ fn confirms(earlier: &GradedHandIn, resumed: &GradedHandIn) -> bool {
     pairs.extend(resumed.outline.pair_goals_across_editions(&earlier.outline));
     let mut carried = resumed.part.outcomes.iter().filter(|outcome| outcome.is_carried);
     let shows_all = carried.all(|outcome| {
-        let pair = pairs.iter().find(|pair| pair.ours == outcome.played_step);
+        let pair = pairs.iter().find(|pair| pair.ours == outcome.edition_step);
         let source = pair.and_then(|pair| outcome_at(earlier, pair.theirs));
         source.is_some_and(|source| source.points > 0 || outcome.points == 0)
     });
 
     let drops_failure = resumed.outline.certain_pairs(&earlier.outline).iter().any(|pair| {
-        let has_failed = outcome_at(earlier, pair.theirs).is_some_and(|outcome| outcome.points == 0);
+        let has_failed =
+            outcome_at(earlier, pair.theirs).is_some_and(|outcome| outcome.points == 0 && !outcome.is_doubtful);
         has_failed && !outcome_at(resumed, pair.ours).is_some_and(|outcome| outcome.is_carried)
     });
     shows_all && !drops_failure
 }
 
-fn outcome_at(hand_in: &GradedHandIn, played_step: usize) -> Option<&Outcome> {
+fn outcome_at(hand_in: &GradedHandIn, edition_step: usize) -> Option<&Outcome> {
     hand_in
         .part
         .outcomes
         .iter()
-        .find(|outcome| outcome.played_step == played_step)
+        .find(|outcome| outcome.edition_step == edition_step)
 }

@@ -111,6 +111,16 @@ pub(super) fn first_changed_work(ours: &Script, theirs: &Script) -> Option<usize
     Some(at)
 }
 
+/// The work that is done until the answer to this question is shown.
+pub(super) fn work_until_answer(script: &Script, question: usize) -> Vec<Work> {
+    let steps = shared_steps(script).map(|(_, step)| step);
+    steps
+        .take_while(|step| step.revealed_question_index() != Some(question))
+        .filter(|step| !step.is_text())
+        .map(|step| Work::of(step, script))
+        .collect()
+}
+
 /// The index of each goal, with a hash of the work up to and including it.
 pub(super) fn goal_digests(script: &Script, work_of: fn(&Step, &Script) -> Work) -> Vec<(usize, String)> {
     let mut digests = Vec::new();

@@ -107,6 +107,13 @@ fn a_replaced_question_can_be_answered_again() {
     ]);
     fs::write(desk.path().join("hw.toml"), replaced).unwrap();
     assert_eq!(desk.results(&format!("{HW} --attempt first-answer"))[0][1], 5);
+
+    desk.write("course.toml", &edited(ONE_LESSON_COURSE, "hw", "old"));
+    desk.write("old.toml", LESSON);
+    assert_eq!(
+        desk.results(&format!("{HW} --course . --attempt first-answer"))[0][1],
+        5
+    );
 }
 
 #[test]
@@ -156,6 +163,7 @@ fn the_first_file_supplies_the_answers_and_the_points() {
         ("points = 3", "points = 10", json!([10, 12, false])),
         ("[\"this\", \"that\"]", "['that', 'this']", json!([5, 5, false])),
         ("[\"this\", \"that\"]", "['that one', 'this']", json!([5, 5, true])),
+        ("[\"this\", \"that\"]", "['that', 'this', 'no']", json!([5, 5, true])),
     ] {
         desk.write("new.toml", &edited(&repaired, from, to));
         for options in [" --course . --lesson new.toml", " --lesson new.toml hw.toml"] {
@@ -210,4 +218,12 @@ fn different_lessons_with_one_title_keep_their_columns() {
     );
     desk.write("new.toml", &edited(LESSON, "answer = 2", "answer = 1"));
     assert_eq!(desk.outcome(" --course . --lesson new.toml"), json!([3, 6, false]));
+}
+
+#[test]
+fn an_answer_from_an_edition_with_another_setup_needs_attention() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    let other_setup = edited(LESSON, "[[step]]", "[[step]]\ndo = 'sync first 1 (s1)'\n[[step]]");
+    desk.write("new.toml", &edited(&other_setup, "answer = 2", "answer = 1"));
+    assert_eq!(desk.outcome(" --lesson new.toml hw.toml"), json!([3, 5, true]));
 }
