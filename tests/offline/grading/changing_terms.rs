@@ -111,27 +111,27 @@ impl Term {
     /// Returns whether the hand-in has lost a result.
     fn check_hand_in(&self, student: u64, played: &Played, grades: &Value) -> bool {
         let hand_ins = &find(&grades["students"], "name", &json!(student.to_string()))["hand_ins"];
-        let graded = find(hand_ins, "file", &json!(format!("in/{}", played.id)));
-        let flags = urgent_flags(graded);
-        let has_lost = count_earned(&graded["learner"]) < count_earned(&json!(played.learner));
+        let result = find(hand_ins, "file", &json!(format!("in/{}", played.id)));
+        let flags = urgent_flags(result);
+        let has_lost = count_earned(&result["learner"]) < count_earned(&json!(played.learner));
 
         if has_made_task_easier(student, played.day) {
-            assert_eq!(graded["learner"]["tasks"][0]["points"], 0, "{graded}");
-            assert!(flags.contains(&"changed_lesson"), "{graded}");
+            assert_eq!(result["learner"]["tasks"][0]["points"], 0, "{result}");
+            assert!(flags.contains(&"changed_lesson"), "{result}");
         } else if self.kept.contains(&edition_on(played.day)) {
-            assert!(!has_lost && !flags.contains(&"changed_lesson"), "{graded}");
+            assert!(!has_lost && !flags.contains(&"changed_lesson"), "{result}");
         }
         if has_lost {
-            let why = find(&graded["flags"], "kind", &json!("changed_lesson"))["why"]
+            let why = find(&result["flags"], "kind", &json!("changed_lesson"))["why"]
                 .as_str()
                 .unwrap();
             assert!(
                 flags.contains(&"changed_lesson") && why.contains("--lesson"),
-                "{graded}"
+                "{result}"
             );
         }
         if self.kept.len() > edition_on(DAYS) {
-            assert!(!flags.contains(&"unconfirmed_results"), "{graded}");
+            assert!(!flags.contains(&"unconfirmed_results"), "{result}");
         }
         has_lost
     }
