@@ -6,6 +6,22 @@ use replab_model::lessons::script::{Script, Step, StepKind};
 
 use super::MenuEntry;
 
+/// What people search for, and what the lessons call it. Longer phrases come first.
+const SYNONYMS: [(&[&str], &str); 6] = [
+    (
+        &["master slave", "master and slave", "master replica"],
+        "leader follower",
+    ),
+    (&["slave", "slaves", "secondary"], "standby"),
+    (&["failback", "fail back"], "rejoin"),
+    (&["high availability", "ha"], "failover"),
+    (
+        &["insert hangs", "update hangs", "write hangs", "writes hang"],
+        "commits hang",
+    ),
+    (&["last write wins", "lww"], "last writer wins"),
+];
+
 /// The searchable words of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LessonText {
@@ -106,9 +122,34 @@ impl Relevance {
     }
 }
 
+/// The matches for the lessons' own term, if the query has a synonym of one, and then those for the query itself.
+pub(super) fn find<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
+    let Some(translated) = replace_synonym(query) else {
+        return find_literally(entries, query);
+    };
+
+    let mut found = find_literally(entries.clone(), &translated);
+    let mut others = find_literally(entries, query);
+    others.retain(|entry| !found.contains(entry));
+    found.extend(others);
+    found
+}
+
+fn replace_synonym(query: &str) -> Option<String> {
+    let phrase = normalize(query) + " ";
+    for (synonyms, term) in SYNONYMS {
+        for synonym in synonyms {
+            if let Some((before, after)) = phrase.split_once(&format!(" {synonym} ")) {
+                return Some(format!("{before} {term} {after}"));
+            }
+        }
+    }
+    None
+}
+
 /// The entries that have all the words, and those whose labels have the most: "disk full" must also find the drill
 /// about a disk that is "filling up".
-pub(super) fn find<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
+fn find_literally<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
     let phrase = normalize(query);
     // A name such as `primary_conninfo` is one word.
     let is_separator = |c: char| !c.is_alphanumeric() && !"_.".contains(c);
