@@ -86,7 +86,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 browser.until_text("✔ Right");
             } else {
                 browser.press(if question.answer == 0 { "2" } else { "1" });
-                browser.until_text("✖ Not quite");
+                browser.until_text("Not quite");
             }
         }
 
@@ -340,7 +340,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     projector.keys("2");
     projector.until_text("3 votes: 1 for “Yes”, 2 for “No” ✔");
     pinned.until_text("✔ Right");
-    lost.until_text("✖ Not quite");
+    lost.until_text("Not quite");
     let result = format!("{TEXT}.querySelector('.votes').innerText.split(/\\s+/).join(' ').trim()");
     assert_eq!(pinned.eval(&result), "3 votes Yes 1 No ✔ 2");
     pinned.screenshot("live-result");

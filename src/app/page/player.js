@@ -46,7 +46,7 @@ const player = (animation, live) => {
       one.setAttribute("aria-pressed", answers.get(step(text)) === n);
     });
     const verdict = texts[text]?.querySelector(".verdict");
-    if (verdict) write(verdict, { true: "✔ Right:", false: "✖ Not quite. The answer is:" }[isRight(verdict)] ?? "The answer is:");
+    if (verdict) write(verdict, { true: "✔ Right:", false: "Not quite. The answer is:" }[isRight(verdict)] ?? "The answer is:");
     if (verdict) verdict.dataset.was = isRight(verdict) ?? "";
     $("on").hidden = Boolean(live) || texts.length === 0;
     write($("on"), mainLabel());
