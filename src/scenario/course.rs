@@ -178,6 +178,17 @@ impl Course {
         self.lessons.iter().find(|lesson| lesson.is_called(name))
     }
 
+    /// The stage whose last lesson is loaded from this source.
+    pub fn stage_ending_with(&self, source: &str) -> Option<&Stage> {
+        let is_last = |stage: &&Stage| {
+            stage
+                .lessons
+                .last()
+                .is_some_and(|at| self.lessons[*at].source == source)
+        };
+        self.stages.iter().find(is_last)
+    }
+
     /// The lesson that is loaded from this source.
     pub fn lesson_of(&self, source: &str) -> Option<&CourseLesson> {
         self.lessons.iter().find(|lesson| lesson.source == source)

@@ -108,6 +108,11 @@ impl Condition {
         self.metric.quantity_name()
     }
 
+    /// Whether it is `log(NODE) ~ TEXT`.
+    pub(crate) fn looks_for_log_line(&self) -> bool {
+        self.quantity_name() == "log" && self.cmp == Comparison::Contains
+    }
+
     /// The quantity's node argument.
     pub fn node(&self) -> Option<&NodeName> {
         self.metric.node()

@@ -8,7 +8,7 @@ use crate::cluster::command::{Command, CompareCommand};
 use crate::cluster::nodes::topology::Topology;
 use crate::cluster::rules::LessonFlags;
 use crate::cluster::work::comparison::ComparisonSubject;
-use crate::lessons::condition::Condition;
+use crate::lessons::condition::{Condition, Metric};
 use crate::vocabulary::text::toml_file_stem;
 use crate::{NodeName, OpId, Stamp};
 
@@ -378,6 +378,23 @@ impl Script {
     /// Whether a jump is replaying the steps before its target.
     pub fn is_fast_forwarding(&self) -> bool {
         self.jump.as_ref().is_some_and(|jump| self.at < jump.to)
+    }
+
+    /// The metrics below the displayed text: those of `show`, or else those that its `holds` relies on. The metrics of
+    /// a question belong to its answer.
+    pub fn shown_metrics(&self) -> Vec<&Metric> {
+        let Some(step) = self.displayed_text_step().filter(|step| step.kind_name() != "ask") else {
+            return Vec::new();
+        };
+
+        // A condition may name the fault that the learner is about to look for.
+        if !step.show.is_empty() || step.kind_name() == "task" || self.hides_faults() {
+            return step.show.iter().collect();
+        }
+        let mut metrics: Vec<&Metric> = step.holds.iter().map(Condition::metric).collect();
+        metrics.retain(|metric| !["watched", "log"].contains(&metric.quantity_name()));
+        metrics.dedup();
+        metrics
     }
 
     /// The step whose text is on the screen: the current one, the last one before it, or the one read again.

@@ -33,9 +33,7 @@ impl Lab {
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
     pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
-        let shown = script
-            .and_then(Script::displayed_text_step)
-            .map_or(&[][..], |step| &step.show);
+        let shown = script.map(Script::shown_metrics).unwrap_or_default();
         let watched = script
             .and_then(Script::current_step)
             .map_or(&[][..], Step::conditions)
@@ -49,7 +47,7 @@ impl Lab {
                 .unwrap_or(self.first_group());
             (metric.to_string(), metric.describe_current(group_model))
         };
-        shown.iter().chain(watched).map(value_of).collect()
+        shown.into_iter().chain(watched).map(value_of).collect()
     }
 
     /// The lab as a learner would see it at this text of the lesson, even if the text was skipped.

@@ -173,6 +173,7 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
     match (op.origin, &outcome.result, command.shell_line()) {
         (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
+        (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, &why.to_string()),
         _ => {}
     }
 }

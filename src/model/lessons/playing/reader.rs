@@ -249,6 +249,7 @@ impl LessonRunner<'_> {
         script.go_to(0);
         script.results.clear();
         script.statements.clear();
+        script.transcript.clear();
         script.mistake = None;
         script.last_error = None;
         script.interfering_command = None;

@@ -1,10 +1,12 @@
 //! The SQL that a lesson has run, and the text that it belongs to.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
-use crate::OpId;
 use crate::cluster::command::{Command, Sql};
 use crate::lessons::script::{Script, StepKind};
+use crate::{NodeName, OpId};
 
 /// SQL that a step has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,20 +41,49 @@ impl Script {
     /// The statements that ran between the previous text and the one on the screen. A question shows none: they could
     /// answer it, so they come with the answer. A task shows none either: its preparation would give the cause away.
     pub fn statements_before_shown_text(&self) -> &[LessonStatement] {
-        let Some(text) = self.displayed_text_index() else {
-            return &[];
+        let steps = self.steps_behind_shown_text();
+        let position = |step| self.statements.partition_point(|statement| statement.step < step);
+        self.statements
+            .get(position(steps.start)..position(steps.end))
+            .unwrap_or_default()
+    }
+
+    /// The log lines that the lesson has expected and found for the text on the screen, each with its node.
+    pub fn log_lines_before_shown_text(&self) -> impl Iterator<Item = (&NodeName, &str)> {
+        self.steps_behind_shown_text().filter_map(|at| {
+            let StepKind::Expect { condition, .. } = &self.steps[at].kind else {
+                return None;
+            };
+            let result = self
+                .results
+                .get(at)
+                .filter(|result| result.ok && condition.looks_for_log_line())?;
+            let (_, quoted) = result.detail.split_once("it is \"")?;
+            let (line, _) = quoted.rsplit_once('"')?;
+            Some((condition.node()?, line))
+        })
+    }
+
+    /// The steps whose results the text on the screen may show. An observation right after an answer shares its steps.
+    fn steps_behind_shown_text(&self) -> Range<usize> {
+        let Some(mut text) = self.displayed_text_index() else {
+            return 0..0;
         };
         let is_question_or_task = matches!(self.steps[text].kind, StepKind::Ask(_) | StepKind::Task(_));
         if is_question_or_task || self.first_visible_journal_entry() != 0 {
-            return &[];
+            return 0..0;
+        }
+        if let [.., previous, shown] = &self.steps[..=text]
+            && matches!(
+                (&previous.kind, &shown.kind),
+                (StepKind::Reveal(_), StepKind::Observe(_))
+            )
+        {
+            text -= 1;
         }
 
         let is_text_but_no_question =
             |at: &usize| self.steps[*at].is_text() && !matches!(self.steps[*at].kind, StepKind::Ask(_));
-        let previous_text = (0..text).rev().find(is_text_but_no_question).unwrap_or(0);
-        let position = |step| self.statements.partition_point(|statement| statement.step < step);
-        self.statements
-            .get(position(previous_text)..position(text))
-            .unwrap_or_default()
+        (0..text).rev().find(is_text_but_no_question).unwrap_or(0)..text
     }
 }

@@ -125,12 +125,11 @@ impl Script {
         hinted
     }
 
-    /// Records what a command of the current step has printed, if the step is one for the learner to type.
-    pub(crate) fn record_output(&mut self, ShellLine { node, script }: ShellLine, output: &str) {
-        if self
-            .current_step()
-            .is_some_and(|step| step.by_learner || step.is_solution)
-        {
+    /// Records what a command of the current step has printed, if the learner could have typed it instead.
+    pub(crate) fn record_output(&mut self, line: ShellLine, output: &str) {
+        let is_learners = |step: &Step| step.by_learner || step.is_solution;
+        if self.current_step().is_some_and(is_learners) || self.lines_in_text().contains(&line) {
+            let ShellLine { node, script } = line;
             let step = self.at;
             self.transcript
                 .retain(|entry| entry.step < step || (entry.step == step && entry.script != script));
@@ -143,13 +142,38 @@ impl Script {
         }
     }
 
-    /// The transcript that belongs to a text: of the turn that it announces, and of the solution or the question's turn
-    /// before it.
+    /// The transcript for the screen: what the lab has typed since the current text appeared, or else just before it.
+    /// An answer keeps the transcript of its question.
+    pub fn shown_transcript(&self) -> &[TranscriptEntry] {
+        let Some(text) = self.displayed_text_index() else {
+            return &[];
+        };
+        let position = |step: usize| self.transcript.partition_point(|entry| entry.step < step);
+        let text_before = |step: usize| self.steps[..step].iter().rposition(Step::is_text).unwrap_or(0);
+
+        let end = position(if self.reread.is_some() { text } else { self.at + 1 });
+        let question = self.steps[text].revealed_question_index().unwrap_or(text);
+        let starts = [text, text_before(text), text_before(question.min(text))].map(position);
+        let start = starts.into_iter().find(|start| *start < end);
+        let entries = &self.transcript[start.unwrap_or(end)..end];
+
+        // A solution names the fault, which the question after it may ask for.
+        let is_solution = |entry: &TranscriptEntry| self.steps.get(entry.step).is_some_and(|step| step.is_solution);
+        let is_cause_open = self.is_awaiting_answer() || (self.drill.is_some() && self.hides_faults());
+        if is_cause_open && entries.iter().any(is_solution) {
+            &[]
+        } else {
+            entries
+        }
+    }
+
+    /// The transcript that a web page puts below a text: that of the turn which the text announces, and whatever else
+    /// the lab has typed just before it.
     pub fn transcript_of_text(&self, text_step: usize) -> impl Iterator<Item = &TranscriptEntry> {
         let text_of = move |entry: &TranscriptEntry| {
             let before = self.steps.get(..entry.step)?.iter().rposition(Step::is_text);
             match before.map(|at| &self.steps[at].kind) {
-                Some(StepKind::Say(_) | StepKind::Observe(_)) => before,
+                Some(StepKind::Say(_) | StepKind::Observe(_)) if self.steps.get(entry.step)?.by_learner => before,
                 _ => (entry.step..self.steps.len()).find(|at| self.steps[*at].is_text()),
             }
         };

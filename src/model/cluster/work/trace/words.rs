@@ -46,6 +46,12 @@ impl CommitTrace {
         match (event.message, &self.outcome) {
             (TraceMessage::Answer, TraceOutcome::Cancelled) => "WARNING",
             (TraceMessage::Answer, TraceOutcome::Unknown(_)) => "ERROR",
+            // One reply may report several stages, of which the required one matters.
+            _ if let Some(stage) = self.required_stage()
+                && self.releasing_reply() == Some(event) =>
+            {
+                stage.label()
+            }
             (message, _) => message.label(),
         }
     }
@@ -105,7 +111,7 @@ impl CommitTrace {
             ),
             (Some(Release::Reply(reply)), _) => {
                 let standby = &reply.from;
-                let stage = reply.message.label();
+                let stage = self.label_of(reply);
                 ok(
                     &format!("{standby}'s \"{stage}\" reply released the commit"),
                     &format!("released by {standby}"),
