@@ -67,13 +67,9 @@ pub const TABLE: &[KeyBinding] = &[
         .help("shut the node down cleanly, or start it"),
     Node.new_binding(&[C('z')], "replay", Action(toggle_replay_pause))
         .help("create lag: pause replay on this standby (it keeps receiving), or resume it"),
-    Node.new_binding(
-        &[C('n')],
-        "link",
-        Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))),
-    )
-    .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
-    .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal, view traffic"),
+    Node.new_binding(&[C('n')], "link", Open(LinkWindow::open))
+        .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
+        .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal, view traffic"),
     Node.new_binding(
         &[C('j')],
         "rejoin",
@@ -147,7 +143,7 @@ pub const TABLE: &[KeyBinding] = &[
     Rule.new_binding(&[C('c')], "cancel", Action(cancel_waiting_commit))
         .help("cancel the commits waiting for a standby; they stay committed on the primary"),
     Writes
-        .new_binding(&[C('w')], "writer", Open(|_, _| Ok(Box::new(WriterWindow { line: 0 }))))
+        .new_binding(&[C('w')], "writer", Open(|m, _| Ok(Box::new(WriterWindow::new(m)))))
         .hint(7)
         .offers(&["clients", "rate", "commit"])
         .help("set the writer's clients, rate and commit level"),
@@ -232,7 +228,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("list the finished, current and upcoming steps; Enter goes to a step"),
     Lesson
         .new_binding(&[C('M')], "recipes", Open(RecipesWindow::open))
-        .help("show the extra recipes mentioned at the end of the lesson"),
+        .help("show the recipes at the end of a lesson, or how you would do this step without replab"),
     Lesson
         .new_binding(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
@@ -269,7 +265,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("maximise the focused panel, or restore it"),
     Navigation
         .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
-        .help("projector view: show one sentence in large letters, and the focused panel"),
+        .help("projector view: show one sentence in large letters, and the focused or highlighted panel"),
     Navigation
         .new_binding(
             &[C('b')],

@@ -7,6 +7,7 @@ use replab_model::Model;
 use replab_model::cluster::command::Command;
 use replab_model::commands::admit::check_admission;
 
+use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;
 use crate::view::{View, WindowOutcome};
 use crate::widgets::{self, Cell};
@@ -16,15 +17,33 @@ use crate::windows::cursor::{move_list_cursor, wrapped_index};
 pub(super) type CommandChoice = (Command, &'static str);
 
 /// The cursor in a list of commands.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct CommandList {
     /// The index of the partner whose commands are shown.
     pub partner_index: usize,
     /// The row under the cursor.
     pub line: usize,
+    /// What the lesson was asking for when the list was opened. It comes first.
+    pub requested: Option<Command>,
 }
 
 impl CommandList {
+    /// The list for the window that this key opens.
+    pub(super) fn for_key(key: char, model: Model) -> Self {
+        Self {
+            requested: requested_in_window(key, model).cloned(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn with_requested(&self, choices: Vec<CommandChoice>) -> Vec<CommandChoice> {
+        let requested = self
+            .requested
+            .clone()
+            .map(|command| (command, "the lesson asks for this"));
+        requested.into_iter().chain(choices).collect()
+    }
+
     /// Moves the cursor; Enter runs the command there and closes the window.
     pub(super) fn handle_key(
         &mut self,
@@ -47,12 +66,13 @@ impl CommandList {
     }
 
     /// Draws the list. The command under the cursor has arrows where its amount can be changed.
-    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: Model, view: &View) {
+    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: Model, view: &View) {
         let theme = &view.theme;
         for (i, (command, help)) in choices.iter().enumerate() {
             let is_selected = self.line == i;
             let refusal = check_admission(model, command).err();
             let shows_arrows = is_selected
+                && !(i == 0 && self.requested.is_some())
                 && command
                     .link_fault()
                     .is_some_and(|(fault_kind, _)| !fault_kind.format_amount().is_empty());

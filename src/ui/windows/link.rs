@@ -11,7 +11,7 @@ use replab_model::{Model, NodeName};
 use crate::input::keys::Key;
 use crate::text::metrics;
 use crate::theme::Theme;
-use crate::view::{View, Window, WindowOutcome};
+use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::command_list::{CommandChoice, CommandList};
 
@@ -41,6 +41,13 @@ impl LinkWindow {
             list: CommandList::default(),
             amount: 1,
         }
+    }
+
+    pub(crate) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
+        Ok(Box::new(Self {
+            list: CommandList::for_key('n', model),
+            ..Self::new(view.require_selected_node(model)?.name.clone())
+        }))
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
@@ -80,7 +87,7 @@ impl LinkWindow {
         let toward = |a: &LinkEnd, b: &LinkEnd| LinkSelector::Toward(a.clone(), b.clone());
         let inject = |kind: LinkFaultKind, links: LinkSelector| Command::from(LinkCommand::Inject(kind, links));
 
-        vec![
+        self.list.with_requested(vec![
             (inject(LinkFaultKind::Cut, both()), "silent, both directions"),
             (
                 inject(LinkFaultKind::Cut, toward(other, me)),
@@ -111,7 +118,7 @@ impl LinkWindow {
                 "cut all its links, including clients'",
             ),
             (LinkCommand::Heal(both()).into(), "heal all faults on this link"),
-        ]
+        ])
     }
 }
 

@@ -6,9 +6,10 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
-use replab_model::cluster::command::RuleCommand;
+use replab_model::cluster::command::{Command, RuleCommand};
 use replab_model::cluster::replication::sync_rule::SyncRule;
 
+use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;
 use crate::panels::rule_text;
 use crate::text::prose;
@@ -68,9 +69,12 @@ pub struct RuleWindow {
 }
 
 impl RuleWindow {
-    /// The rule in force, and the nodes that it doesn't list yet.
+    /// The rule that the lesson asks for, or else the one in force, and the nodes that it doesn't list yet.
     pub fn new(model: Model) -> Self {
-        let rule = model.write_target_rule().unwrap_or_default();
+        let rule = match requested_in_window('s', model) {
+            Some(Command::Rule(RuleCommand::Sync(rule))) => rule.clone(),
+            _ => model.write_target_rule().unwrap_or_default(),
+        };
         let mut names: Vec<(String, bool)> = rule.names().iter().map(|n| (n.clone(), true)).collect();
         let others = model
             .nodes

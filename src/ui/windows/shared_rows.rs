@@ -46,7 +46,9 @@ impl SharedRowsWindow {
         let why = "this group doesn't subscribe to another; `replab up --masters 2` opens a lab with two groups that \
              share rows";
         model.incoming_subscriptions().next().ok_or(why)?;
-        Ok(Box::new(Self::default()))
+        Ok(Box::new(Self {
+            list: CommandList::for_key('G', model),
+        }))
     }
 
     /// The commands for rows that the shown group shares with another one, and what each does.
@@ -90,7 +92,7 @@ impl SharedRowsWindow {
             "both change the same rows for 2 s",
         ));
         choices.extend(POLICIES.map(|(policy, what)| (SubscriptionCommand::ConflictPolicy(policy).into(), what)));
-        choices
+        self.list.with_requested(choices)
     }
 }
 

@@ -1,10 +1,12 @@
 //! The settings of the writer: clients, rate, `synchronous_commit`, pause. Each change is a command of its own.
 
 use ratatui::buffer::Buffer;
+use ratatui::macros::span;
 use replab_model::Model;
 use replab_model::cluster::command::{Command, Rate, WorkloadCommand};
 use replab_model::vocabulary::terms::CommitLevel;
 
+use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;
 use crate::text::metrics;
 use crate::view::{View, Window, WindowOutcome};
@@ -18,6 +20,16 @@ pub struct WriterWindow {
 }
 
 impl WriterWindow {
+    /// The cursor is on the setting that the lesson asks for, if there is one.
+    pub(crate) fn new(model: Model) -> Self {
+        let line = match requested_in_window('w', model) {
+            Some(Command::Workload(WorkloadCommand::Rate(_))) => 1,
+            Some(Command::Workload(WorkloadCommand::Commit(_))) => 2,
+            _ => 0,
+        };
+        Self { line }
+    }
+
     /// The command that raises the value under the cursor, or lowers it.
     fn command_to_adjust_value(&self, model: Model, increase: bool) -> Option<Command> {
         const CLIENTS: [u32; 10] = [0, 1, 2, 4, 8, 12, 16, 24, 32, 64];
@@ -88,6 +100,10 @@ impl Window for WriterWindow {
             ),
         ];
         let inner = draw_window_frame(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
+        if let Some(command) = requested_in_window('w', model) {
+            let offer = span!(theme.key; "The lesson asks for `{command}`. Enter applies it.");
+            widgets::line(buf, widgets::last_row(inner), offer);
+        }
 
         for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let is_selected = i == self.line;
@@ -112,6 +128,9 @@ impl Window for WriterWindow {
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let increase = match key {
+            Key::Enter if let Some(command) = requested_in_window('w', model) => {
+                return WindowOutcome::Close(view.run(model, command.clone()));
+            }
             Key::Enter | Key::Char('w' | 'q') => return WindowOutcome::Close(None),
             Key::Left | Key::Char('-') => false,
             Key::Right | Key::Char('+' | ' ') => true,

@@ -1,6 +1,6 @@
 //! Instructions for issuing a command: which node to select, which key to press, and what to type instead.
 
-use replab_model::cluster::command::Command;
+use replab_model::cluster::command::{Command, LinkCommand};
 use replab_model::{Model, NodeName};
 
 use crate::input::bindings::TABLE;
@@ -75,7 +75,10 @@ fn action_binding_for<'a>(
     let selected = view.selected_node(model).map(|node| &node.name);
     let names = || model.group.nodes.iter().map(|node| &node.name);
     let others = names().filter(|name| Some(*name) != selected);
-    let is_wanted = |produced: Command| command.is_equivalent(&produced, names());
+    let is_wanted = |produced: Command| {
+        let heals_too_much = produced == LinkCommand::HealAll.into() && model.lab_faults().len() > 1;
+        produced == *command || (command.is_equivalent(&produced, names()) && !heals_too_much)
+    };
 
     for node in selected.into_iter().chain(others) {
         let with_node_selected = View {
@@ -92,6 +95,14 @@ fn action_binding_for<'a>(
         }
     }
     None
+}
+
+/// The command of the learner's turn, if it belongs in the window that this key opens. The window preselects it.
+pub(crate) fn requested_in_window(key: char, model: Model<'_>) -> Option<&Command> {
+    let wanted = model.shared.script.as_ref()?.expected_command()?;
+    let (group, plain) = wanted.split_group();
+    let is_for_this_group = group.is_none_or(|group| model.group_name.as_ref() == Some(group));
+    (is_for_this_group && window_binding_for(plain)?.keys[0] == Key::Char(key)).then_some(plain)
 }
 
 /// The row of the key that opens a window with this command.
