@@ -12,6 +12,7 @@ use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
 use replab_scenario::course::Course;
+use replab_ui::View;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{self, Intent, KeyInput, QuitMode, Seek};
 use replab_ui::next_lesson::NextLesson;
@@ -92,6 +93,23 @@ pub async fn choose_from_start_menu(
     }
 }
 
+/// Tells the view what stays the same for as long as the lab runs.
+fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> Result<()> {
+    view.keep = mode.keep;
+    view.class.clone_from(&mode.class);
+    if let Some(script) = lab.shared.lesson() {
+        if script.hand_in.is_some() {
+            view.attempt_rule = Some(describe_attempt_rule(course));
+        }
+        if mode.class.is_none() {
+            view.ending_stage = course.stage_ending_with(&script.name).map(|stage| stage.title.clone());
+        }
+    } else if !lab.shared.read_only {
+        sandboxes::prepare_view(view, &lab.shared.topology)?;
+    }
+    Ok(())
+}
+
 /// Shows a lab until the user leaves it. The `notice` stays until the first key.
 pub async fn show_lab_until_quit(
     common: &GlobalOptions,
@@ -102,19 +120,9 @@ pub async fn show_lab_until_quit(
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
-    screen.view.keep = mode.keep;
-    screen.view.class.clone_from(&mode.class);
+    prepare_view(&mut screen.view, &session.lab, mode, &course)?;
     if let Some((tone, text)) = notice {
         screen.view.show_toast(tone, text);
-    }
-
-    let shared = &session.lab.shared;
-    if shared.lesson().is_none() && !shared.read_only {
-        sandboxes::prepare_view(&mut screen.view, &shared.topology)?;
-    }
-
-    if shared.lesson().is_some_and(|script| script.hand_in.is_some()) {
-        screen.view.attempt_rule = Some(describe_attempt_rule(&course));
     }
 
     session.projector = Some(Projector {

@@ -6,16 +6,18 @@ use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
+use replab_model::lessons::script::HighlightTarget;
 use replab_model::{Lab, LabStage, Model};
 
 use crate::panels::{
     commits, comparison, graphs, journal, lesson, patroni, reads, replication, rule_text, shell, slots, timeline,
-    topology, trace, watch, writes,
+    topology, trace, transcript, watch, writes,
 };
 use crate::screen::layout::{self, MIN_SIZE};
 use crate::screen::{header, highlight, hints, plain, startup, summary};
 use crate::text::{large_text, prose};
 use crate::widgets::pane::Pane;
+pub use crate::widgets::rows::Shortfall;
 
 pub mod class;
 pub mod export;
@@ -42,12 +44,29 @@ pub const NARROW_PAGE: (u16, u16) = (46, 22);
 
 /// Draws a lab.
 pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
-    draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab, view));
+    draw_with_screen_setup(frame.buffer_mut(), view, |buf| _ = draw(buf, lab, view));
 }
 
 /// Draws a lab into a buffer of the view's own size, for use without a terminal.
 pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
     render_at_size(lab, view, view.size)
+}
+
+/// What a screen of the view's size fails to show, for the tests of lessons.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Omissions {
+    /// The panels that have dropped essential lines.
+    pub cuts: Vec<(Panel, Shortfall)>,
+    /// What the lesson points at, although it isn't on the screen.
+    pub unplaced: Vec<HighlightTarget>,
+}
+
+/// Like [`render_to_buffer`], but also says what is missing.
+pub fn render_and_report(lab: &Lab, view: &View) -> (Buffer, Omissions) {
+    let mut buf = Buffer::empty(Rect::new(0, 0, view.size.0, view.size.1));
+    let mut omissions = Omissions::default();
+    draw_with_screen_setup(&mut buf, view, |buf| omissions = draw(buf, lab, view));
+    (buf, omissions)
 }
 
 /// Both pictures of a page in one buffer: that of the view's size, and below it that for phones.
@@ -65,7 +84,7 @@ fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer
         height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()),
         ..whole
     });
-    draw_with_screen_setup(&mut buf, view, |buf| draw(buf, lab, view));
+    draw_with_screen_setup(&mut buf, view, |buf| _ = draw(buf, lab, view));
     buf.resize(whole);
     buf
 }
@@ -102,11 +121,12 @@ fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
     widgets::draw_centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
 }
 
-fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
+fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
     // The cluster panel shows the whole lab, all other panels one group.
     let model = lab.group_at(view.group);
     let screen = layout::divide_screen(buf.area, model, view);
-    let marked = highlight::highlighted_areas(&screen, lab, view);
+    let (marked, unplaced) = highlight::highlighted_areas(&screen, lab, view);
+    let mut cuts = Vec::new();
 
     header::draw_title_line(buf, screen.header, model, view);
     if model.shared.stage == LabStage::Live {
@@ -115,7 +135,12 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
             large_text::render(buf, screen.large, model, view);
         }
         for pane in &screen.panes {
-            draw_panel(buf, pane, lab, view);
+            if let shortfall @ 1.. = draw_panel(buf, pane, lab, view) {
+                cuts.push((pane.panel, shortfall));
+            }
+            if !pane.deck.is_empty() {
+                pane.draw_tabs(buf, view);
+            }
         }
 
         summary::render(buf, screen.summary, model, view);
@@ -149,6 +174,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     }
 
     header::draw_long_message(buf, &screen, model, view, &marked);
+    Omissions { cuts, unplaced }
 }
 
 /// Calls `draw` with a buffer of only this area, so that a window treats the area as the whole screen.
@@ -161,40 +187,52 @@ fn draw_within(buf: &mut Buffer, area: Rect, draw: impl FnOnce(&mut Buffer)) {
     buf.merge(&part);
 }
 
-fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
+fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfall {
     let model = lab.group_at(view.group);
     let panel = pane.panel;
-    let area = pane.area;
-
-    // For the panels that draw only the inside of their frame.
-    let mut framed = |title: String, inside: fn(&mut Buffer, Rect, Model, &View)| {
-        let inner = widgets::draw_panel_frame(buf, area, title, view.focus == panel, &view.theme);
-        inside(buf, inner, model, view);
+    let area = match frame_title(panel, model, view) {
+        Some(title) => widgets::draw_panel_frame(buf, pane.area, title, view.focus == panel, &view.theme),
+        None => pane.area,
     };
-    match panel {
-        Panel::Cluster => topology::render(buf, area, lab, view),
-        Panel::Rows => watch::render(buf, area, lab, view),
-        Panel::Replication => replication::render(buf, pane, model, view),
-        Panel::Commits => commits::render(buf, area, model, view),
-        Panel::Words => rule_text::render(buf, area, model, view),
-        Panel::Lesson => lesson::render(buf, area, model, view),
-        Panel::Trace => trace::render(buf, area, model, view),
-        Panel::Shell => shell::render(buf, area, model, view),
-        Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
-        Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),
-        Panel::Compared => framed(comparison::title(model), comparison::render),
-        Panel::Timeline => framed(title_with_group_name(panel.title(), model), timeline::render),
-        Panel::Lag => framed(title_with_group_name(graphs::lag_title(view), model), graphs::draw_lag),
-        Panel::Latency => framed(title_with_group_name(panel.title(), model), graphs::draw_latency),
-        Panel::Throughput => framed(title_with_group_name(panel.title(), model), graphs::draw_throughput),
-        Panel::Patroni => framed(panel.title().to_owned(), patroni::render),
-        Panel::Slots => framed(title_with_group_name(panel.title(), model), slots::render),
-        Panel::Journal => framed(panel.title().to_owned(), journal::render),
-    }
 
-    if !pane.deck.is_empty() {
-        pane.draw_tabs(buf, view);
+    match panel {
+        Panel::Rows => return watch::render(buf, area, lab, view),
+        Panel::Replication => return replication::render(buf, pane, model, view),
+        Panel::Commits => return commits::render(buf, area, model, view),
+        Panel::Words => return rule_text::render(buf, area, model, view),
+        Panel::Lesson => return lesson::render(buf, area, model, view),
+        Panel::Trace => return trace::render(buf, area, model, view),
+        Panel::Writes => return writes::render(buf, area, model, view),
+        Panel::Reads => return reads::render(buf, area, model, view),
+        Panel::Compared => return comparison::render(buf, area, model, view),
+        Panel::Timeline => return timeline::render(buf, area, model, view),
+        Panel::Patroni => return patroni::render(buf, area, model, view),
+        Panel::Slots => return slots::render(buf, area, model, view),
+        Panel::Transcript => return transcript::render(buf, area, model, view),
+        // These scale or scroll to any size.
+        Panel::Cluster => topology::render(buf, area, lab, view),
+        Panel::Shell => shell::render(buf, area, model, view),
+        Panel::Lag => graphs::draw_lag(buf, area, model, view),
+        Panel::Latency => graphs::draw_latency(buf, area, model, view),
+        Panel::Throughput => graphs::draw_throughput(buf, area, model, view),
+        Panel::Journal => journal::render(buf, area, model, view),
     }
+    0
+}
+
+/// None for a panel that draws its own frame.
+fn frame_title(panel: Panel, model: Model, view: &View) -> Option<String> {
+    Some(match panel {
+        Panel::Writes => title_with_group_name(&writes::title(model), model),
+        Panel::Reads => title_with_group_name(&reads::title(model), model),
+        Panel::Compared => comparison::title(model),
+        Panel::Lag => title_with_group_name(graphs::lag_title(view), model),
+        Panel::Timeline | Panel::Latency | Panel::Throughput | Panel::Slots => {
+            title_with_group_name(panel.title(), model)
+        }
+        Panel::Patroni | Panel::Journal => panel.title().to_owned(),
+        _ => return None,
+    })
 }
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.

@@ -17,5 +17,6 @@ pub(crate) mod subscriptions;
 pub(crate) mod timeline;
 pub(crate) mod topology;
 pub(crate) mod trace;
+pub(crate) mod transcript;
 pub(crate) mod watch;
 pub(crate) mod writes;

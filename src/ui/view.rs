@@ -62,13 +62,15 @@ pub enum Panel {
     Slots,
     /// What happened.
     Journal,
+    /// The shell commands that a lesson has typed.
+    Transcript,
     Lesson,
     /// A node's shell. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
     Shell,
 }
 
 impl Panel {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Cluster,
         Self::Replication,
         Self::Patroni,
@@ -85,6 +87,7 @@ impl Panel {
         Self::Throughput,
         Self::Slots,
         Self::Journal,
+        Self::Transcript,
         Self::Lesson,
     ];
 
@@ -99,6 +102,7 @@ impl Panel {
     pub(super) fn is_available(self, model: Model) -> bool {
         match self {
             Self::Lesson => model.shared.script.is_some(),
+            Self::Transcript => !crate::panels::transcript::entries(model).is_empty(),
             Self::Patroni => model.patroni.is_some(),
             Self::Reads => model.readers.plan.is_some(),
             Self::Rows => model.shared.watch.is_some(),
@@ -108,28 +112,9 @@ impl Panel {
         }
     }
 
-    /// Whether it needs 80 columns and 10 lines. The panels listed here fit beside the cluster on a screen of 80
-    /// columns.
+    /// Whether it needs 80 columns and 10 lines.
     pub(super) fn is_diagram(self) -> bool {
-        let is_small = matches!(
-            self,
-            Self::Cluster
-                | Self::Replication
-                | Self::Patroni
-                | Self::Commits
-                | Self::Words
-                | Self::Writes
-                | Self::Reads
-                | Self::Rows
-                | Self::Compared
-                | Self::Latency
-                | Self::Throughput
-                | Self::Slots
-                | Self::Journal
-                | Self::Lesson
-                | Self::Shell
-        );
-        !is_small
+        matches!(self, Self::Timeline | Self::Lag | Self::Trace)
     }
 
     /// The panel that a lesson points at, unless it points at a node.
@@ -197,6 +182,7 @@ impl Panel {
             Self::Throughput => "Throughput",
             Self::Slots => "Slots and disk",
             Self::Journal => "Journal",
+            Self::Transcript => "The lab typed",
             Self::Lesson => "Lesson",
             Self::Shell => "Shell",
         }
@@ -291,6 +277,8 @@ pub struct View {
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
     pub next_lesson: NextLesson,
+    /// The title of the course's stage that ends with this lesson.
+    pub ending_stage: Option<String>,
     pub saved_progress: SavedProgress,
     /// Which attempt counts, in a sentence; None unless the lesson is handed in.
     pub attempt_rule: Option<String>,
@@ -499,6 +487,10 @@ impl View {
         if is_new_text {
             self.scroll.remove(&Panel::Lesson);
             self.scroll.remove(&Panel::Trace);
+            self.scroll.remove(&Panel::Transcript);
+            if self.focus == Panel::Transcript {
+                self.focus_on(Panel::Cluster);
+            }
             self.focus_what_lesson_mentions(lab);
         }
 

@@ -180,10 +180,14 @@ impl Shells {
             }
             ShellInput::LabKey(key) => return Some(Routed::ToLab(key)),
             ShellInput::Leave => view.leave_shell(),
-            ShellInput::Zoom => view.zoom = !view.zoom,
+            ShellInput::Zoom => {
+                view.zoom = !view.zoom;
+                view.shell.is_used_since_text = true;
+            }
             ShellInput::ScrollBack(pages) => {
                 let (rows, _) = screen.terminal().size();
                 screen.scroll_back(pages * (rows as isize - 1));
+                view.shell.is_used_since_text = true;
             }
             ShellInput::ScrollLesson(lines) => self.lesson_scroll += lines,
         }

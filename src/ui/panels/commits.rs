@@ -11,17 +11,18 @@ use replab_model::cluster::replication::waiting_commits::BlockedCommit;
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Model, Node};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, rule_text};
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
-use crate::widgets::rows::{self, Mentions};
+use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, Cell};
 
 /// The step of a commit at which its client learns of it.
 const ANSWER_STEP: &str = "answer to the client";
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let waits = model.blocked_commits();
     let group = model
@@ -36,7 +37,8 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
     let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Commits, theme);
     let Some(oldest) = waits.first() else {
-        return draw_idle(buf, inner, model, theme);
+        draw_idle(buf, inner, model, theme);
+        return 0;
     };
 
     let footer_lines = wait_outlook_lines(model, inner.width, theme);
@@ -47,15 +49,14 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     };
     let awaited = model.required_standbys().describe();
 
+    widgets::lines(buf, widgets::skip_top_rows(inner, list.height), footer_lines);
     if list.height < 2 && waits.len() > 1 {
         let longest = span!(theme.warn; "longest {}", metrics::format_elapsed(oldest.age_us / 1_000));
         let reason = describe_wait_reason(oldest, &awaited, model, false);
         widgets::line(buf, list, line![longest, ", ", reason]);
-    } else {
-        draw_blocked_commits(buf, list, &waits, &awaited, model, view);
+        return 0;
     }
-
-    widgets::lines(buf, widgets::skip_top_rows(inner, list.height), footer_lines);
+    draw_blocked_commits(buf, list, &waits, &awaited, model, view)
 }
 
 fn draw_blocked_commits(
@@ -65,7 +66,7 @@ fn draw_blocked_commits(
     awaited_standbys: &str,
     model: Model,
     view: &View,
-) {
+) -> Shortfall {
     let theme = &view.theme;
     let wide = area.width >= 70;
     let client_width = 11;
@@ -87,9 +88,12 @@ fn draw_blocked_commits(
     let reason_width = area.width.saturating_sub(used);
 
     let mentions = Mentions::in_current_lesson(model);
-    let is_mentioned = |wait: &BlockedCommit| mentions.contains(&wait.client);
+    let ranked = waits
+        .iter()
+        .map(|wait| (Importance::essential_if(mentions.contains(&wait.client)), wait));
     let scrolled = view.scroll_offset(Panel::Commits);
-    for (wait, row) in rows::lay_out_visible_items(buf, area, waits, (1, scrolled), is_mentioned, theme) {
+    let (visible, shortfall) = rows::lay_out(buf, area, ranked, (1, scrolled), theme);
+    for (wait, row) in visible {
         let statement = match wait.seq {
             Some(seq) => format!("write {}", metrics::format_count(seq)),
             None => wait.query.clone(),
@@ -106,6 +110,7 @@ fn draw_blocked_commits(
         ];
         widgets::draw_row(buf, row, &cells);
     }
+    shortfall
 }
 
 fn local_flush_label(wait: &BlockedCommit, wide: bool) -> &'static str {

@@ -7,8 +7,10 @@ use ratatui::text::Span;
 use replab_model::Model;
 use replab_model::cluster::work::comparison::{ComparisonColumn, ComparisonTable};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose;
 use crate::view::{Panel, View};
+use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, Cell};
 
 const MIN_BAR_WIDTH: u16 = 8;
@@ -25,15 +27,17 @@ pub(crate) fn title(model: Model) -> String {
         .map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let Some(table) = model.shared.comparisons.last() else {
-        return widgets::draw_placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
+        widgets::draw_placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
+        return 0;
     };
 
     let inner = widgets::inset_horizontally(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
-        return widgets::draw_placeholder(buf, inner, "Measuring …", theme);
+        widgets::draw_placeholder(buf, inner, "Measuring …", theme);
+        return 0;
     }
 
     let widths = Widths::of(table, inner.width);
@@ -46,17 +50,19 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let greatest = table
         .cases
         .iter()
-        .filter_map(|case| case.values.first())
-        .map(|(_, value)| *value)
+        .filter_map(|case| case.get(widths.bar_column()?))
         .fold(0.0, f64::max);
     let body = widgets::skip_top_rows(inner, 1);
-    let first = view
-        .scroll_offset(Panel::Compared)
-        .min(table.cases.len().saturating_sub(body.height.into()));
+    let mentions = Mentions::in_current_lesson(model);
+    let ranked = table
+        .cases
+        .iter()
+        .map(|case| (Importance::essential_if(mentions.contains(case.name.as_str())), case));
+    let (visible, shortfall) = rows::lay_out(buf, body, ranked, (1, view.scroll_offset(Panel::Compared)), theme);
 
-    for (case, row) in table.cases.iter().skip(first).zip(body.rows()) {
-        let share = match case.values.first() {
-            Some((_, value)) if greatest > 0.0 => value / greatest,
+    for (case, row) in visible {
+        let share = match widths.bar_column().and_then(|column| case.get(column)) {
+            Some(value) if greatest > 0.0 => value / greatest,
             _ => 0.0,
         };
         let bar_width = if share > 0.0 {
@@ -75,6 +81,8 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 
     let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
     widgets::lines(buf, widgets::skip_top_rows(body, table.cases.len() as u16 + 1), notes);
+    // The bars are the point of this panel.
+    shortfall + usize::from(widths.bar < MIN_BAR_WIDTH)
 }
 
 struct Widths {
@@ -95,7 +103,10 @@ impl Widths {
 
         let mut left = width.saturating_sub(name + 1);
         let mut columns = Vec::new();
-        for column in table.columns() {
+        let mut wanted = table.columns();
+        // Between regions, the times of local queries differ only by noise.
+        wanted.sort_by_key(|column| *column != ComparisonColumn::Abroad);
+        for column in wanted {
             let need = column_width(column) + 1;
             // The first metric and its bar come before all others.
             let bar_width = if columns.is_empty() || width < NARROW {
@@ -116,6 +127,10 @@ impl Widths {
             columns,
             bar: left.saturating_sub(1).min(MAX_BAR_WIDTH),
         }
+    }
+
+    fn bar_column(&self) -> Option<ComparisonColumn> {
+        self.columns.first().map(|(column, _)| *column)
     }
 
     /// A row: the name, the first metric, its bar if it fits, and the other metrics.

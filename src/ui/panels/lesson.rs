@@ -18,10 +18,13 @@ use crate::text::{markdown, metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
+use crate::widgets::rows::Shortfall;
 
 pub(crate) mod copy;
 mod debrief;
 mod goal;
+pub(crate) mod height;
+pub(crate) mod mentions;
 mod mistake;
 mod next;
 mod repair_test;
@@ -36,6 +39,9 @@ const MAX_TEXT_WIDTH: u16 = 110;
 /// An error takes at most so many lines from the text.
 const ERROR_LINES_MAX: usize = 3;
 
+/// The lines of a finished lesson's result.
+const RESULT_LINES: usize = 2;
+
 const END_OF_CORE_PATH: &str = "That was the last lesson of the core path. Next, try the on-call drills.";
 
 /// The panel's parts, shared by drawing and paging.
@@ -49,6 +55,8 @@ struct LessonPage {
     has_rule: bool,
     /// Lines that text, rule and foot take when nothing is left out.
     full_height: usize,
+    /// Of the evidence in the foot.
+    shortfall: Shortfall,
 }
 
 impl LessonPage {
@@ -61,7 +69,7 @@ impl LessonPage {
         let width = usize::from(inner.width);
         let mut lines = mistake::text_lines(script, model, width, &view.theme)
             .unwrap_or_else(|| narration_lines(script, model, width, &view.theme));
-        let mut foot = footer_lines(script, model, inner, &lines, view);
+        let (mut foot, shortfall) = footer_lines(script, model, inner, &lines, view);
 
         // In the past, the last line of a finished lesson loses its keys: they apply to the present.
         if view.past.is_some()
@@ -105,6 +113,7 @@ impl LessonPage {
             first,
             has_rule,
             full_height,
+            shortfall,
         }
     }
 
@@ -123,8 +132,12 @@ fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -
         && let Some(is_right) = script.is_answered_correctly(question)
         && let Some(first) = lines.first_mut()
     {
-        let colour = if is_right { theme.good } else { theme.bad };
+        // Its bold part is the right answer, which must never look like an error.
+        let mut colour = if is_right { theme.good } else { theme.warn };
         for span in &mut first.spans {
+            if span.style == theme.strong {
+                colour = theme.good;
+            }
             span.style = span.style.patch(colour);
         }
     }
@@ -215,9 +228,9 @@ fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height:
     page as usize * lines_per_page
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
-    let Some(script) = &model.shared.script else { return };
+    let Some(script) = &model.shared.script else { return 0 };
     let corner = position_corner_note(script, theme);
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
     let chapter = script.chapter_of(script.current_index()).map(|(_, name)| name);
@@ -278,6 +291,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         below = widgets::lines(buf, below, [Line::styled(rule, theme.border)]);
     }
     widgets::lines(buf, below, page.foot);
+    hidden + page.shortfall
 }
 
 fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
@@ -330,23 +344,18 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
         items.push(("◆\u{a0}", theme.key, format!("seed: {}", drill.seed)));
     }
 
-    // The metrics of a question belong to its answer.
-    if let Some(step) = script.displayed_text_step()
-        && step.kind_name() != "ask"
-    {
-        let goal = script.current_goal_conditions();
-        for metric in &step.show {
-            let is_shown_as_goal = script.has_open_task() && goal.iter().any(|condition| condition.metric() == metric);
-            if is_shown_as_goal {
-                continue;
-            }
+    let goal = script.current_goal_conditions();
+    for metric in script.shown_metrics() {
+        let is_shown_as_goal = script.has_open_task() && goal.iter().any(|condition| condition.metric() == metric);
+        if is_shown_as_goal {
+            continue;
+        }
 
-            let text = view.metric(metric, model);
-            if metric.reports_loss(model) {
-                items.push(("✖\u{a0}", theme.bad, text));
-            } else {
-                items.push(("◆\u{a0}", theme.key, text));
-            }
+        let text = view.metric(metric, model);
+        if metric.reports_loss(model) {
+            items.push(("✖\u{a0}", theme.bad, text));
+        } else {
+            items.push(("◆\u{a0}", theme.key, text));
         }
     }
     if items.is_empty() {
@@ -378,12 +387,18 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 }
 
 /// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
-fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
+fn footer_lines(
+    script: &Script,
+    model: Model,
+    area: Rect,
+    text: &[Line<'_>],
+    view: &View,
+) -> (Vec<Line<'static>>, Shortfall) {
     let theme = &view.theme;
     let width = usize::from(area.width);
     let height = area.height;
     if let Some(mistake) = script.shown_mistake(model.shared.now) {
-        return mistake::offer_lines(mistake, width, view);
+        return (mistake::offer_lines(mistake, width, view), 0);
     }
 
     let mut lines = metric_lines(script, model, width, view);
@@ -433,7 +448,11 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         lines.extend(error);
     }
 
-    lines.extend(related_recipes_lines(script, width, view));
+    // The key line offers the recipes too, so they don't push the last text off the screen.
+    let is_full = filled_line_count(text) + lines.len() + RESULT_LINES >= height.into();
+    if !(script.is_over() && is_full) {
+        lines.extend(related_recipes_lines(script, width, view));
+    }
     if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
         lines.push(Line::styled(
             "▲ Out of date: the cluster has changed since.",
@@ -446,6 +465,12 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         (None, None) if script.is_over() => {
             if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
                 lines.extend(prose::wrap(END_OF_CORE_PATH, theme.strong, width));
+            } else if let Some(stage) = &view.ending_stage {
+                lines.extend(prose::wrap(
+                    &format!("This lesson completes the stage \"{stage}\"."),
+                    theme.strong,
+                    width,
+                ));
             }
             if let Some(missing) = view.saved_progress.describe(script) {
                 lines.extend(prose::wrap(&missing, theme.warn, width));
@@ -458,28 +483,28 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     }
 
     let spare = usize::from(height).saturating_sub(filled_line_count(text) + lines.len());
-    let spare = spare.min(if height < 14 { 3 } else { 6 });
-    let sql = sql_answers::statement_lines(script, model, (width, spare), theme);
+    let spare = spare.min(if height < 14 && width < 90 { 4 } else { 6 });
+    let (sql, shortfall) = sql_answers::statement_lines(script, model, (width, spare), theme);
     lines.splice(sql_position..sql_position, sql);
-    lines
+    (lines, shortfall)
 }
 
 /// A line with the titles of the related recipes, and the key that shows them.
 fn related_recipes_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
-    let titles: Vec<&str> = related_recipes(script).map(|recipe| recipe.title.as_str()).collect();
+    // The lesson's own recipes come before those that they build on.
+    let mut recipes: Vec<_> = related_recipes(script).collect();
+    recipes.sort_by_key(|recipe| related_recipes(script).any(|other| other.needs.contains(&recipe.name)));
+    let titles: Vec<&str> = recipes.iter().map(|recipe| recipe.title.as_str()).collect();
     if titles.is_empty() || !view.medium.has_keys() {
         return Vec::new();
     }
 
     let with_titles = |count: usize| match titles.len() - count {
-        0 => format!("`M` shows more recipes: {}", titles.join(" · ")),
-        rest => format!(
-            "`M` shows more recipes: {}, and {rest} more",
-            titles[..count].join(" · ")
-        ),
+        0 => format!("`M` shows recipes: {}", titles.join(" · ")),
+        rest => format!("`M` shows recipes: {}, and {rest} more", titles[..count].join(" · ")),
     };
     let text = prose::first_fitting((1..=titles.len()).rev().map(with_titles), width);
-    let text = text.unwrap_or_else(|| "`M` shows more recipes".to_owned());
+    let text = text.unwrap_or_else(|| "`M` shows recipes for your own servers".to_owned());
     next::badged_lines(Span::raw(""), &text, width, &view.theme)
 }
 

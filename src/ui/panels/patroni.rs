@@ -13,7 +13,8 @@ use replab_model::lessons::script::Script;
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::View;
-use crate::widgets::{self, Cell, node_badge, rows};
+use crate::widgets::rows::{self, Importance, Shortfall};
+use crate::widgets::{self, Cell, node_badge};
 
 /// The panel's lines with its frame: the lease, etcd, the table with its heading, and the modes.
 pub(crate) const NEEDED_HEIGHT: u16 = 9;
@@ -32,8 +33,8 @@ const MAX_GAUGE_WIDTH: usize = 20;
 /// The lease's line without its gauge.
 const LEASE_TEXT_WIDTH: usize = 29;
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
-    let Some(patroni) = &model.patroni else { return };
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+    let Some(patroni) = &model.patroni else { return 0 };
     let theme = &view.theme;
     let hides_causes = model.shared.lesson().is_some_and(Script::hides_causes);
     let is_beside = inner.height + 2 < NEEDED_HEIGHT && inner.width >= SUMMARY_WIDTH + TABLE_WIDTH;
@@ -52,10 +53,11 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
             ..inner
         };
         widgets::line(buf, below, settings);
-        draw_members(buf, table, model, hides_causes, theme);
+        draw_members(buf, table, model, hides_causes, theme)
     } else {
-        let rest = draw_members(buf, below, model, hides_causes, theme);
-        widgets::lines(buf, rest, [settings]);
+        let table_height = 1 + patroni.members.len() as u16;
+        widgets::lines(buf, widgets::skip_top_rows(below, table_height), [settings]);
+        draw_members(buf, below, model, hides_causes, theme)
     }
 }
 
@@ -127,9 +129,8 @@ fn modes_line(patroni: &Patroni, hides_causes: bool, width: usize, theme: &Theme
 }
 
 /// Draws a row for each node, below a heading if that fits. Where rows don't fit, healthy members are left out first.
-/// Returns the area below them.
-fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bool, theme: &Theme) -> Rect {
-    let Some(patroni) = &model.patroni else { return area };
+fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bool, theme: &Theme) -> Shortfall {
+    let Some(patroni) = &model.patroni else { return 0 };
     if usize::from(area.height) > patroni.members.len() {
         let heading = [
             Cell::new(NAME_WIDTH, "", theme.dim),
@@ -141,7 +142,12 @@ fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bo
     }
 
     let needs_attention = |member: &Member| !["leader", "replica"].contains(&member.belief());
-    for (member, row) in rows::lay_out_visible_items(buf, area, &patroni.members, (1, 0), needs_attention, theme) {
+    let ranked = patroni
+        .members
+        .iter()
+        .map(|member| (Importance::essential_if(needs_attention(member)), member));
+    let (visible, shortfall) = rows::lay_out(buf, area, ranked, (1, 0), theme);
+    for (member, row) in visible {
         let Some(node) = model.node(&member.name) else { continue };
         let badge = node_badge::badge_for_node(model, node, theme);
         let remark_width = area.width.saturating_sub(TABLE_WIDTH);
@@ -154,7 +160,7 @@ fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bo
         ];
         widgets::draw_row(buf, row, &cells);
     }
-    widgets::skip_top_rows(area, patroni.members.len() as u16)
+    shortfall
 }
 
 fn belief_style(patroni: &Patroni, member: &Member, theme: &Theme) -> Style {

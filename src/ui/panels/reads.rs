@@ -12,6 +12,7 @@ use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
+use crate::widgets::rows::{self, Importance, Shortfall};
 
 const WINDOW_US: u64 = 60_000_000;
 
@@ -23,10 +24,11 @@ pub(crate) fn title(model: Model) -> String {
     format!("Reads · {}", metrics::plural(clients as usize, "client"))
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
-        return widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
+        widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
+        return 0;
     };
 
     let inner = widgets::inset_horizontally(inner, 1);
@@ -60,17 +62,18 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     }
 
     let rest = widgets::lines(buf, inner, top);
-    let rest = draw_server_table(buf, rest, model, view);
     let chart = stale_reads_chart(&model.readers, model.shared.now.0, width, theme);
-    widgets::line(buf, rest, chart);
+    let table_height = 1 + model.readers.nodes.len() as u16;
+    widgets::line(buf, widgets::skip_top_rows(rest, table_height), chart);
+    draw_server_table(buf, rest, model, view)
 }
 
 /// The last column is left out in a narrow panel.
 const WIDTHS: [u16; 7] = [5, 7, 5, 5, 7, 5, 12];
 const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% see it"];
 
-/// A row for each server below the heads of the columns; returns the area below them.
-fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
+/// A row for each server below the heads of the columns.
+fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let nodes = &model.readers.nodes;
     let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
@@ -78,16 +81,16 @@ fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
     widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, heads));
 
     let body = widgets::skip_top_rows(area, 1);
-    let first = view
-        .scroll_offset(Panel::Reads)
-        .min(nodes.len().saturating_sub(body.height.into()));
-
-    for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
+    let ranked = nodes
+        .iter()
+        .map(|(name, tally)| (Importance::essential_if(tally.stale > 0), (name, tally)));
+    let (visible, shortfall) = rows::lay_out(buf, body, ranked, (1, view.scroll_offset(Panel::Reads)), theme);
+    for ((name, tally), row) in visible {
         let spans = server_row_spans(name, tally, theme);
         widgets::draw_row(buf, row, &widgets::table_row_cells(widths, 1, spans));
     }
 
-    widgets::skip_top_rows(body, nodes.len() as u16)
+    shortfall
 }
 
 fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {

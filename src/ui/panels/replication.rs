@@ -13,12 +13,13 @@ use replab_model::vocabulary::durations::format_delay;
 use replab_model::vocabulary::terms::{Stream, SyncState, WalStatus};
 use replab_model::{Lsn, Model, Node, NodeName};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, subscriptions};
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
-use crate::widgets::rows::{self, Mentions};
+use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, node_badge};
 
 /// The bar's pieces, from the beginning of the log to its end.
@@ -40,7 +41,7 @@ const MIN_STATE_WIDTH: u16 = 12;
 
 const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 
-pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     // A lesson may ask which standby is ahead.
     let without_primary = if model.shared.script.is_none() {
@@ -62,20 +63,22 @@ pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let table_lines = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
 
     if standbys.is_empty() && table_lines <= 1 {
-        let advice = if model.shared.script.is_some() {
-            ""
-        } else {
-            " Press a to add one."
+        let text = match model.shared.script {
+            _ if model.nodes.iter().any(Node::is_standby) => "No standby is following this primary.",
+            Some(_) => "There are no standbys.",
+            None => "There are no standbys. Press a to add one.",
         };
-        return widgets::draw_placeholder(buf, inner, &format!("There are no standbys.{advice}"), theme);
+        widgets::draw_placeholder(buf, inner, text, theme);
+        return 0;
     }
 
+    let mut shortfall = 0;
     if table_lines > 1 {
         let table = widgets::top_rows(widgets::skip_top_rows(inner, standby_lines), table_lines);
-        subscriptions::draw_table(buf, table, model, theme);
+        shortfall = subscriptions::draw_table(buf, table, model, theme);
     }
     if standbys.is_empty() {
-        return;
+        return shortfall;
     }
 
     let inner = widgets::top_rows(inner, standby_lines);
@@ -94,9 +97,14 @@ pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     };
 
     let mentions = Mentions::in_current_lesson(model);
-    let is_mentioned = |standby: &StandbyStatus| mentions.contains(standby.name.as_str());
+    let ranked = standbys.iter().map(|standby| {
+        (
+            Importance::essential_if(mentions.contains(standby.name.as_str())),
+            standby,
+        )
+    });
     let scrolled = view.scroll_offset(Panel::Replication);
-    let visible = rows::lay_out_visible_items(buf, body, &standbys, (lines_per_standby, scrolled), is_mentioned, theme);
+    let (visible, missing_standbys) = rows::lay_out(buf, body, ranked, (lines_per_standby, scrolled), theme);
 
     let span = bar_range_bytes(&standbys);
     for (standby, row) in visible {
@@ -132,6 +140,7 @@ pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     {
         widgets::line(buf, widgets::last_row(body), line);
     }
+    shortfall + missing_standbys
 }
 
 /// Draws the bar's legend on the frame, so that it is there however many standbys there are.

@@ -4,12 +4,15 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::{EntryKind, JournalEntry};
 use replab_model::{Model, NodeName};
 
 use crate::panels::lesson::text::without_answer;
 use crate::text::prose;
 use crate::view::{Panel, View};
 use crate::widgets;
+use crate::widgets::rows::Shortfall;
 
 /// The lines of the whole text and its frame, in a panel of this width.
 pub(crate) fn needed_height(width: u16, model: Model) -> u16 {
@@ -21,7 +24,7 @@ pub(crate) fn needed_height(width: u16, model: Model) -> u16 {
     lines.len() as u16 + 2
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let title = model
         .group_name
         .as_ref()
@@ -56,6 +59,17 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         _ => "more: Tab here, then ↓",
     };
     widgets::draw_text_or_offer(buf, inner, shown.collect(), offer);
+    hidden
+}
+
+/// The text of a journal entry, without the sentences that this panel has right now.
+pub(crate) fn without_repetition(text: String, entry: &JournalEntry, model: Model) -> String {
+    match entry.kind {
+        EntryKind::RuleChanged(_) | EntryKind::CommandDone(Command::Rule(_)) => {
+            text.replace(&format!(" {}", model.describe_rule().text), "")
+        }
+        _ => text,
+    }
 }
 
 /// The server that the clients write to, if it must be named because there is another primary.

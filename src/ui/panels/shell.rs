@@ -156,6 +156,8 @@ pub struct ShellPane {
     pub is_used_since_text: bool,
     /// Whether the lesson was over in the last frame.
     was_lesson_over: bool,
+    /// Whether the lab was showing a solution in the last frame.
+    was_showing_solution: bool,
     /// Whether a full-screen program ran in the last frame.
     was_full_screen: bool,
     /// Whether the pane was maximised for that program.

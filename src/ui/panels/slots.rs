@@ -8,15 +8,16 @@ use replab_model::Model;
 use replab_model::cluster::nodes::slots::Slot;
 use replab_model::vocabulary::terms::WalStatus;
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
-use crate::widgets::rows::{self, Mentions};
+use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, Cell};
 
 const GAUGE_MIN: u16 = 6;
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let slots = model.slots();
     let list = Rect {
@@ -29,14 +30,18 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 
     let columns = SlotColumns::of(inner.width, &slots, model);
     let mentions = Mentions::in_current_lesson(model);
-    let is_mentioned = |slot: &Slot| mentions.contains(&slot.row.name);
+    let ranked = slots
+        .iter()
+        .map(|slot| (Importance::essential_if(mentions.contains(&slot.row.name)), slot));
     let scrolled = view.scroll_offset(Panel::Slots);
-    for (slot, row) in rows::lay_out_visible_items(buf, list, &slots, (1, scrolled), is_mentioned, theme) {
+    let (visible, shortfall) = rows::lay_out(buf, list, ranked, (1, scrolled), theme);
+    for (slot, row) in visible {
         columns.draw_slot(buf, row, slot, model, theme);
     }
 
     let disk_space = disk_space_line(model, usize::from(inner.width), theme);
     widgets::line(buf, widgets::last_row(inner), disk_space);
+    shortfall
 }
 
 /// The widths of the table's columns; 0 where a column doesn't fit.

@@ -9,10 +9,11 @@ use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use replab_model::{Model, Shared};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::widgets;
-use crate::widgets::rows::{self, Mentions};
+use crate::widgets::rows::{self, Importance, Shortfall};
 
 /// From these widths on there are more columns, or wider ones.
 const EXTRA_WIDE: u16 = 78;
@@ -88,7 +89,7 @@ pub(crate) fn table_height(model: Model) -> u16 {
 }
 
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
-pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) -> Shortfall {
     let widths = match area.width {
         EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
         WIDE.. => [9, 11, 7, 8, 7, 7, 15],
@@ -97,17 +98,12 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
 
-    let missing = if area.width >= EXTRA_WIDE {
-        "not arrived"
-    } else {
-        "missing"
-    };
     let direction = if area.width < NARROW { "link" } else { "from → to" };
     let heads = [
         direction,
         "state",
         "newest",
-        missing,
+        "missing",
         "errors",
         "no row",
         "origin differs",
@@ -121,12 +117,19 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
     all.sort_by_key(|&subscription| !is_in_shown_group(&subscription.from) && !is_in_shown_group(&subscription.to));
 
     let mentions = Mentions::in_current_lesson(model);
-    let is_mentioned = |subscription: &&SubscriptionStatus| {
-        mentions.contains(subscription.from.as_str()) && mentions.contains(subscription.to.as_str())
-    };
+    let ranked = all.into_iter().map(|subscription| {
+        let is_mentioned = mentions.contains(subscription.from.as_str()) && mentions.contains(subscription.to.as_str());
+        // A text often names groups without being about their subscriptions.
+        let importance = match (is_mentioned, subscription.state.is_healthy()) {
+            (true, false) => Importance::Essential(0),
+            (false, true) => Importance::Ordinary(1),
+            _ => Importance::Ordinary(0),
+        };
+        (importance, subscription)
+    });
 
-    let body = widgets::skip_top_rows(area, 1);
-    for (subscription, row) in rows::lay_out_visible_items(buf, body, &all, (1, 0), is_mentioned, theme) {
+    let (visible, shortfall) = rows::lay_out(buf, widgets::skip_top_rows(area, 1), ranked, (1, 0), theme);
+    for (subscription, row) in visible {
         let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
@@ -148,4 +151,5 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         ];
         widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, 2, texts));
     }
+    shortfall
 }

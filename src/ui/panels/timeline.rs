@@ -7,14 +7,16 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::Model;
 use replab_model::diagnosis::incident::archive::{self, ArchiveLanes};
-use replab_model::diagnosis::incident::diagram::{Bar, BracketKind, LaneRow, PositionedBracket};
+use replab_model::diagnosis::incident::diagram::{Bar, BracketKind, Diagram, LaneRow, PositionedBracket};
 use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState, SpanDetail};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::screen::plain;
 use crate::text::prose;
 use crate::theme::{ColourMode, Glyphs, Theme};
 use crate::view::{Panel, View};
 use crate::widgets::plot::{self, GUTTER, TICK_COLUMNS};
+use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 use crate::widgets::{self, draw_text_at};
 
 /// Rows for brackets: wanted, and at most.
@@ -23,8 +25,6 @@ const MAX_BRACKET_ROWS: usize = 4;
 
 /// The lanes of the backups and the archive, and the line that says how far they restore.
 const ARCHIVE_ROWS: usize = 3;
-/// If the archive has lanes, the brackets leave at least this many rows to the nodes.
-const MIN_NODE_ROWS: usize = 3;
 
 /// The lanes of the lease and of etcd, and the line with the phases of an outage.
 const PATRONI_ROWS: usize = 3;
@@ -39,7 +39,7 @@ pub(crate) fn needed_height(model: Model) -> u16 {
     (model.nodes.len() + 1 + archive + patroni + BRACKET_ROWS + 1 + 2) as u16
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let now = model.shared.now;
     let frame = plot::frame_around(inner);
@@ -62,48 +62,28 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         ..inner
     };
     if area.width < 2 || area.height < 2 {
-        return;
+        return 1;
     }
 
     let incident = log.incident_at(now);
     let archive = ArchiveLanes::new(model, log).yielding_to(model, incident);
-    let mut diagram = log.diagram_with_archive(&archive, incident, cursor, area.width.into(), TICK_COLUMNS);
+    let diagram = log.diagram_with_archive(&archive, incident, cursor, area.width.into(), TICK_COLUMNS);
     if diagram.rows.is_empty() {
-        return widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
+        widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
+        return 0;
     }
 
     let lines = usize::from(area.height) - 1;
-    if lines < diagram.rows.len() + BRACKET_ROWS {
-        diagram
-            .rows
-            .retain(|row| *row.owner != LaneOwner::Etcd || !is_healthy(row));
-    }
-    let nodes = diagram
-        .rows
-        .iter()
-        .filter(|row| matches!(row.owner, LaneOwner::Node(_)))
-        .count();
-
-    let reserved = if archive.lanes.is_empty() {
-        0
-    } else {
-        diagram.rows.len() - nodes + nodes.min(MIN_NODE_ROWS)
-    };
-
-    let min_bracket_rows = diagram
-        .brackets
-        .len()
-        .min(BRACKET_ROWS)
-        .min(lines / 3)
-        .min(lines.saturating_sub(reserved));
-    let rows = visible_rows(
-        &diagram.rows,
-        lines - min_bracket_rows,
+    let fitted = fit(
+        ranked_lines(&diagram, model),
+        lines,
         view.scroll_offset(Panel::Timeline),
+        Mark::Elsewhere,
     );
+    let rows: Vec<&LaneRow> = fitted.shown.iter().flatten().copied().collect();
 
     let spacing = if lines >= rows.len() * 2 + BRACKET_ROWS { 2 } else { 1 };
-    let lanes_height = (rows.len() - 1) * spacing + 1;
+    let lanes_height = rows.len().saturating_sub(1) * spacing + 1;
     let bracket_rows = (lines - lanes_height).min(MAX_BRACKET_ROWS);
     let top = area.y + ((lines - lanes_height - bracket_rows) / 2) as u16;
     let lane_y = |n: usize| top + (n * spacing) as u16;
@@ -137,17 +117,15 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         draw_cursor(buf, lanes_and_axis, column as u16, theme);
     }
 
-    let hidden = diagram.rows.len() - rows.len();
-    let note = if hidden > 0 {
-        format!("▼ {hidden} more")
+    if let Some(mark) = fitted.mark(theme) {
+        widgets::draw_top_corner_note(buf, frame, mark);
     } else if cursor.is_none()
         && let Some(at) = diagram.unchanged_since
     {
-        format!("no change since {}", at.format_elapsed())
-    } else {
-        return;
-    };
-    widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
+        let note = format!("no change since {}", at.format_elapsed());
+        widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
+    }
+    fitted.shortfall
 }
 
 /// Writes how far the archive restores into the last line, if the lab has an archive. Returns the lines above.
@@ -183,24 +161,48 @@ fn draw_last_line(buf: &mut Buffer, inner: Rect, text: &str, style: Style) -> Re
     widgets::top_rows(inner, inner.height - 1)
 }
 
-/// At most `available` rows, but at least one. The lanes that aren't a node's always stay. If not all nodes fit, the
-/// newest restored copy is kept first, then the primaries, and standbys that nothing happened to last.
-fn visible_rows<'a>(rows: &'a [LaneRow<'a>], available: usize, scroll: usize) -> Vec<&'a LaneRow<'a>> {
-    let (mut nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| matches!(row.owner, LaneOwner::Node(_)));
-    let node_rows = available.saturating_sub(others.len());
-    if nodes.len() > node_rows {
-        let has_been_primary = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Primary);
-        let is_copy = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Restored);
-        let newest_copy = rows.iter().rfind(|row| is_copy(row)).map(|row| row.owner);
-        nodes.sort_by_key(|row| (Some(row.owner) != newest_copy, !has_been_primary(row), is_healthy(row)));
-        nodes.drain(..scroll.min(nodes.len() - node_rows));
-        nodes.truncate(node_rows);
+/// The lanes, and None for each row that the brackets need. Standbys that nothing has happened to matter least.
+fn ranked_lines<'a>(diagram: &'a Diagram<'a>, model: Model) -> Vec<(Importance, Option<&'a LaneRow<'a>>)> {
+    let mentions = Mentions::in_current_lesson(model);
+    let has_been = |row: &LaneRow, state| row.bars.iter().any(|bar| bar.span.state == state);
+    let newest_copy = diagram
+        .rows
+        .iter()
+        .rfind(|row| has_been(row, LaneState::Restored))
+        .map(|row| row.owner);
 
-        // The copy is drawn below the other nodes.
-        nodes.sort_by_key(|row| Some(row.owner) == newest_copy);
+    let mut lines = Vec::new();
+    for row in &diagram.rows {
+        let importance = match row.owner {
+            LaneOwner::Etcd if is_healthy(row) => Importance::Detail(0),
+            LaneOwner::Node(_) if Some(row.owner) == newest_copy => Importance::Essential(0),
+            LaneOwner::Node(name) if has_been(row, LaneState::Primary) => {
+                Importance::Essential(usize::from(!mentions.contains(name.as_str())))
+            }
+            LaneOwner::Node(name) => match (is_healthy(row), mentions.contains(name.as_str())) {
+                (false, true) => Importance::Essential(3),
+                (true, false) => Importance::Ordinary(1),
+                _ => Importance::Ordinary(0),
+            },
+            LaneOwner::Backups => Importance::Essential(3),
+            _ => Importance::Heading,
+        };
+        lines.push((importance, Some(row)));
     }
 
-    nodes.into_iter().chain(others).take(available.max(1)).collect()
+    // Losses, outages and holes are the point of the timeline.
+    let brackets = diagram.lay_out_brackets(BRACKET_ROWS, 1);
+    let measured = brackets
+        .iter()
+        .filter(|positioned| positioned.bracket.kind != BracketKind::Fork);
+    let bracket_rows = measured.map(|positioned| positioned.row + 1).max().unwrap_or(0);
+    lines.extend(
+        [Importance::Essential(2), Importance::Essential(4)]
+            .into_iter()
+            .take(bracket_rows)
+            .map(|rank| (rank, None)),
+    );
+    lines
 }
 
 fn is_healthy(row: &LaneRow) -> bool {

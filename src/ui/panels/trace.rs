@@ -10,13 +10,16 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
 use replab_model::vocabulary::durations::format_trace_time;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Model, NodeName, Stamp};
 use rows::Row;
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
+use crate::widgets::rows::Shortfall;
 
 mod lanes;
 mod rows;
@@ -34,13 +37,14 @@ pub(crate) fn step(model: Model, view: &mut View, by: isize) {
     view.scroll.insert(Panel::Trace, number);
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let now = model.shared.now;
     let focused = view.focus == Panel::Trace;
     let Some((last, earlier)) = model.shared.traces.split_last() else {
         let inner = widgets::draw_panel_frame(buf, area, Panel::Trace.title(), focused, theme);
-        return widgets::draw_placeholder(buf, inner, "No commit traced yet. `trace` sends one.", theme);
+        widgets::draw_placeholder(buf, inner, "No commit traced yet. `trace` sends one.", theme);
+        return 0;
     };
 
     let selected_number = view.scroll_offset(Panel::Trace).min(last.events.len());
@@ -48,6 +52,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let diagram = Diagram {
         trace: last,
         selected,
+        mentions: &Mentions::in_current_lesson(model),
         now,
         theme,
     };
@@ -65,14 +70,13 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
             width: area.width - half,
             ..area
         };
-        Diagram {
+        let earlier = Diagram {
             trace: before,
             ..diagram
-        }
-        .draw_framed(buf, left, "Before", false);
-        diagram.draw_framed(buf, right, "Now", focused);
+        };
+        earlier.draw_framed(buf, left, "Before", false) + diagram.draw_framed(buf, right, "Now", focused)
     } else {
-        diagram.draw_framed(buf, area, Panel::Trace.title(), focused);
+        diagram.draw_framed(buf, area, Panel::Trace.title(), focused)
     }
 }
 
@@ -82,17 +86,18 @@ struct Diagram<'a> {
     trace: &'a CommitTrace,
     /// The current arrow while stepping. Later ones are hidden.
     selected: Option<&'a TraceEvent>,
+    mentions: &'a Mentions,
     now: Stamp,
     theme: &'a Theme,
 }
 
 impl Diagram<'_> {
-    fn draw_framed(&self, buf: &mut Buffer, area: Rect, name: &str, focused: bool) {
+    fn draw_framed(&self, buf: &mut Buffer, area: Rect, name: &str, focused: bool) -> Shortfall {
         let mut inner = widgets::inside_border(area);
         if inner.width >= Lanes::min_width(self.trace) + 10 {
             inner = widgets::inset_horizontally(inner, 1);
         }
-        let drawn = self.draw(buf, inner);
+        let (drawn, shortfall) = self.draw(buf, inner);
 
         let all = self.trace.events.len();
         let position = self.trace.events.iter().position(|event| Some(event) == self.selected);
@@ -107,10 +112,15 @@ impl Diagram<'_> {
         let rule = self.trace.rule_label();
         let level = self.trace.plan.level;
         let width = usize::from(area.width).saturating_sub(4);
-        let titles = [
-            format!("{name} · {rule} · synchronous_commit = {level}"),
-            format!("{name} · {rule} · {level}"),
-        ];
+        let titles = if rule == "asynchronous" && level == CommitLevel::On {
+            // Without a rule, the default level would only look like a contradiction.
+            vec![format!("{name} · {rule}")]
+        } else {
+            vec![
+                format!("{name} · {rule} · synchronous_commit = {level}"),
+                format!("{name} · {rule} · {level}"),
+            ]
+        };
         let beside_hint = prose::first_fitting(&titles, width.saturating_sub(prose::width(&hint) + 3));
         let shortest = prose::clip(&format!("{level} · {rule}"), width);
         let title = beside_hint
@@ -120,16 +130,20 @@ impl Diagram<'_> {
         widgets::draw_panel_frame(buf, area, title.as_str(), focused, self.theme);
         if beside_hint.is_some() && !hint.is_empty() {
             widgets::draw_top_corner_note(buf, area, Line::styled(hint, self.theme.dim));
+        } else if drawn < all {
+            widgets::draw_bottom_corner_note(buf, area, Line::styled(hint, self.theme.dim));
         }
+        shortfall
     }
 
     /// Returns how many arrows have a row.
-    fn draw(&self, buf: &mut Buffer, area: Rect) -> usize {
+    fn draw(&self, buf: &mut Buffer, area: Rect) -> (usize, Shortfall) {
         let lanes = Lanes::new(self.trace, self.selected, area);
         // The summary gives up lines to the essential arrows; and to all arrows if the notes in the margin say the
         // same.
         let is_in_margin = lanes.has_notes && self.trace.release() == Some(Release::NoReplyRequired);
-        let needed = rows::count(self.trace, &lanes, is_in_margin) as u16;
+        let ranked = rows::ranked(self.trace, &lanes, self.selected, self.mentions);
+        let needed = rows::count(self.trace, &ranked, is_in_margin) as u16;
         let mut text = self.text(area, &lanes);
         if self.selected.is_none() && self.trace.clock != TraceClock::ClientRelay {
             match area.height.saturating_sub(needed + 1) {
@@ -143,7 +157,7 @@ impl Diagram<'_> {
         let height = usize::from(rest.height).saturating_sub(text.len());
         let mut is_waiting = false;
         let mut is_hidden = false;
-        let rows = rows::select(self.trace, &lanes, self.selected, height);
+        let (rows, shortfall) = rows::select(ranked, height);
 
         for &row in &rows {
             let line = widgets::top_rows(rest, 1);
@@ -174,7 +188,10 @@ impl Diagram<'_> {
             rest = widgets::skip_top_rows(rest, 1);
         }
         widgets::lines(buf, rest, text);
-        rows.iter().filter(|row| matches!(row, Row::Arrow(_))).count()
+        (
+            rows.iter().filter(|row| matches!(row, Row::Arrow(_))).count(),
+            shortfall,
+        )
     }
 
     /// The current arrow's sentence or the summary, and what the diagram leaves out.

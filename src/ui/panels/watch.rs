@@ -9,27 +9,35 @@ use ratatui::text::{Line, Span};
 use replab_model::Lab;
 use replab_model::cluster::nodes::watch::comparison::{Cell, ComparedRow, Comparison, Matching, Presence, Server};
 use replab_model::cluster::nodes::watch::row_text;
+use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::singular_or_plural;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
-use crate::widgets::{self, draw_text_at, node_badge, rows};
+use crate::widgets::rows::{self, Importance, Shortfall};
+use crate::widgets::{self, draw_text_at, node_badge};
 
 /// Columns of a server at least, with its separator.
 const MIN_SERVER_WIDTH: u16 = 10;
 /// Columns that a server gets if there is space, however short its values are.
 const PREFERRED_SERVER_WIDTH: u16 = 20;
+/// Lines inside the panel on a screen of 80x24.
+const SMALL_HEIGHT: u16 = 8;
 /// How many earlier values of a row are shown at most.
 const MAX_EARLIER_VALUES: usize = 2;
+/// These two matter less than the rows' earlier values.
+const QUERY: Importance = Importance::Detail(MAX_EARLIER_VALUES);
+const COLUMN_NAMES: Importance = Importance::Detail(MAX_EARLIER_VALUES + 1);
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) -> Shortfall {
     let theme = &view.theme;
     let focused = view.focus == Panel::Rows;
     let Some(watch) = &lab.shared.watch else {
         let inner = widgets::draw_panel_frame(buf, area, "Rows", focused, theme);
         let text = "No query is being watched. `watch SQL` shows its rows here.";
-        return widgets::draw_placeholder(buf, inner, text, theme);
+        widgets::draw_placeholder(buf, inner, text, theme);
+        return 0;
     };
 
     let comparison = Comparison::of(lab, watch);
@@ -39,67 +47,75 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     if hidden > 0 {
         title.push_span(span!(theme.dim; " · {} not shown", metrics::plural(hidden, "server")));
     }
-    let mut rest = widgets::draw_panel_frame(buf, area, title, focused, theme);
+    let inner = widgets::draw_panel_frame(buf, area, title, focused, theme);
 
-    let first_error = comparison
+    let width = usize::from(inner.width);
+    // A result that has to be scrolled anyway keeps its labels, unless the panel is small.
+    let keeps_labels = inner.height > SMALL_HEIGHT && comparison.rows.len() >= inner.height.into();
+    let heading_if = |is_heading, otherwise| if is_heading { Importance::Heading } else { otherwise };
+
+    let mut lines = Vec::new();
+    let mut query = prose::wrap(&prose::collapse_whitespace(&watch.query), theme.code, width);
+    prose::truncate_lines(&mut query, 2, width);
+    lines.extend(
+        query
+            .into_iter()
+            .map(|line| (heading_if(keeps_labels, QUERY), TableLine::Text(line))),
+    );
+
+    let has_ages = table.servers().any(|server| !server.is_live());
+    lines.push((Importance::Heading, TableLine::Names));
+    lines.push((heading_if(has_ages || keeps_labels, COLUMN_NAMES), TableLine::Notes));
+    let are_identical = !comparison.rows.iter().any(ComparedRow::differs);
+    lines.extend(table.row_lines(are_identical && is_about_rows(lab)));
+
+    if let Some((server, error)) = comparison
         .servers
         .iter()
-        .find_map(|server| Some((server, server.error?)));
-    if let Some((server, error)) = first_error {
-        let text = format!("{}: {error}", server.node.name);
-        let mut lines = prose::wrap(&text, theme.bad, usize::from(rest.width));
-        prose::truncate_lines(&mut lines, usize::from(rest.height / 3).max(1), usize::from(rest.width));
-        let above = rest.height.saturating_sub(lines.len() as u16);
-        widgets::lines(buf, widgets::skip_top_rows(rest, above), lines);
-        rest.height = above;
+        .find_map(|server| Some((server, server.error?)))
+    {
+        let mut text = prose::wrap(&format!("{}: {error}", server.node.name), theme.bad, width);
+        prose::truncate_lines(&mut text, usize::from(inner.height / 3).max(1), width);
+        lines.extend(
+            text.into_iter()
+                .map(|line| (Importance::Heading, TableLine::Text(line))),
+        );
     }
 
-    // What the heading and the current rows leave goes to earlier values, then to the query, then to the names of its
-    // columns.
-    let current: Vec<&ComparedRow> = comparison.rows.iter().filter(|row| !row.is_gone()).collect();
-    let has_ages = table.servers().any(|server| !server.is_live());
-    let heading_height = if has_ages { 2 } else { 1 };
-    let free = usize::from(rest.height).saturating_sub(heading_height);
-    let height_with = |depth| {
-        comparison
-            .rows
+    let (visible, shortfall) = rows::lay_out(buf, inner, lines, (1, view.scroll_offset(Panel::Rows)), theme);
+    let has_notes = visible.iter().any(|(line, _)| matches!(line, TableLine::Notes));
+    for (line, area) in visible {
+        match line {
+            TableLine::Text(text) => widgets::line(buf, area, text),
+            TableLine::Names => table.draw_names(buf, area, if has_notes { "" } else { table.key_name }, lab, theme),
+            TableLine::Notes => table.draw_notes(buf, area, lab, theme),
+            TableLine::Row(row) => table.draw_row(buf, area, row, theme),
+            TableLine::Earlier(row, back) => table.draw_earlier_values(buf, area, row, back, theme),
+            TableLine::NoRows => table.draw_no_rows(buf, area, theme),
+        }
+    }
+    shortfall + table.count_clipped_differences()
+}
+
+enum TableLine<'a> {
+    Text(Line<'static>),
+    Names,
+    /// The age of an outdated result, or else the names of its columns.
+    Notes,
+    Row(&'a ComparedRow<'a>),
+    /// The row's values so many changes before the last one.
+    Earlier(&'a ComparedRow<'a>, usize),
+    NoRows,
+}
+
+/// Whether the lesson's text makes a claim about the whole result.
+fn is_about_rows(lab: &Lab) -> bool {
+    let step = lab.shared.script.as_ref().and_then(Script::displayed_text_step);
+    step.is_some_and(|step| {
+        step.holds
             .iter()
-            .map(|row| table.row_height(row, depth))
-            .sum::<usize>()
-    };
-
-    let depth = (1..=MAX_EARLIER_VALUES)
-        .rev()
-        .find(|depth| height_with(*depth) <= free)
-        .unwrap_or(0);
-    let rows_height = if depth > 0 { height_with(depth) } else { current.len() };
-    let spare = free.saturating_sub(rows_height.max(1));
-
-    if spare > 0 || free > 8 {
-        let query = prose::collapse_whitespace(&watch.query);
-        let mut lines = prose::wrap(&query, theme.code, usize::from(rest.width));
-        prose::truncate_lines(&mut lines, spare.saturating_sub(1).clamp(1, 2), usize::from(rest.width));
-        rest = widgets::lines(buf, rest, lines);
-    }
-
-    rest = table.draw_heading(buf, rest, lab, has_ages || spare > 1 || free > 8, theme);
-
-    if depth > 0 {
-        for row in &comparison.rows {
-            rest = table.draw_row(buf, rest, row, depth, theme);
-        }
-    } else {
-        let scroll = (1, view.scroll_offset(Panel::Rows));
-        for (row, line) in rows::lay_out_visible_items(buf, rest, &current, scroll, |row| row.differs(), theme) {
-            table.draw_row(buf, line, row, 0, theme);
-        }
-    }
-
-    if current.is_empty() && (depth == 0 || comparison.rows.is_empty()) {
-        let text = |server: &Server| if server.results.is_empty() { "  ?" } else { "  no rows" };
-        let texts = table.servers().map(|server| Span::styled(text(server), theme.dim));
-        table.draw_line(buf, rest, "", texts, theme);
-    }
+            .any(|condition| condition.quantity_name() == "watched")
+    })
 }
 
 /// The comparison's result for the title. It says "identical" only if every server has a live result.
@@ -198,13 +214,46 @@ impl<'a> Table<'a> {
         prose::first_fitting(texts, self.text_width()).unwrap_or(shortest)
     }
 
-    /// Lines of a row with up to `depth` earlier values.
-    fn row_height(&self, row: &ComparedRow, depth: usize) -> usize {
-        let earlier_counts = self.shown.iter().map(|at| row.cells[*at].earlier.len());
-        1 + earlier_counts.max().unwrap_or(0).min(depth)
+    fn cells<'r>(&self, row: &'r ComparedRow<'a>) -> impl Iterator<Item = &'r Cell<'a>> {
+        self.shown.iter().map(|at| &row.cells[*at])
     }
 
-    /// Draws a key and a text for each server at the top of `area`, and returns the area below.
+    /// Each row, followed by its earlier values.
+    fn row_lines(&self, are_all_essential: bool) -> Vec<(Importance, TableLine<'a>)> {
+        let mut lines = Vec::new();
+        for row in &self.comparison.rows {
+            let importance = match row {
+                _ if row.is_gone() => Importance::Detail(0),
+                _ if row.differs() => Importance::Essential(0),
+                _ if are_all_essential => Importance::Essential(1),
+                _ => Importance::Ordinary(0),
+            };
+            lines.push((importance, TableLine::Row(row)));
+
+            let changes = self.cells(row).map(|cell| cell.earlier.len()).max().unwrap_or(0);
+            for back in 0..changes.min(MAX_EARLIER_VALUES) {
+                lines.push((Importance::Detail(back), TableLine::Earlier(row, back)));
+            }
+        }
+
+        // A single row that is gone already says so.
+        if self.comparison.rows.len() != 1 && self.comparison.rows.iter().all(ComparedRow::is_gone) {
+            lines.push((Importance::Essential(0), TableLine::NoRows));
+        }
+        lines
+    }
+
+    /// The differing rows whose values are too wide for their columns.
+    fn count_clipped_differences(&self) -> usize {
+        let is_clipped = |cell: &Cell| match cell.presence {
+            Presence::Present(values) => prose::width(&row_text(values)) + 2 > self.text_width(),
+            Presence::Absent | Presence::Unknown => false,
+        };
+        let differing = self.comparison.rows.iter().filter(|row| row.differs());
+        differing.filter(|row| self.cells(row).any(is_clipped)).count()
+    }
+
+    /// Draws a key and a text for each server at the top of `area`.
     fn draw_line<'t>(
         &self,
         buf: &mut Buffer,
@@ -212,7 +261,7 @@ impl<'a> Table<'a> {
         key: impl Into<Span<'t>>,
         texts: impl Iterator<Item = Span<'t>>,
         theme: &Theme,
-    ) -> Rect {
+    ) {
         let key: Span = key.into();
         let key_text = prose::clip(&key.content, usize::from(self.key_width.saturating_sub(2)));
         let key_area = Rect {
@@ -230,25 +279,20 @@ impl<'a> Table<'a> {
             let clipped = prose::clip(&text.content, self.text_width());
             draw_text_at(buf, area, x + 1, area.y, &clipped, text.style);
         }
-
-        widgets::skip_top_rows(area, 1)
     }
 
-    /// The servers' names. The second line has the age of an outdated result, or else the names of its columns.
-    fn draw_heading(&self, buf: &mut Buffer, area: Rect, lab: &Lab, has_second_line: bool, theme: &Theme) -> Rect {
-        let key = Span::styled(self.key_name, theme.dim);
+    fn draw_names(&self, buf: &mut Buffer, area: Rect, key_name: &str, lab: &Lab, theme: &Theme) {
         let names = self.servers().map(|server| {
             let badge = node_badge::badge_for_node(lab.group_at(server.group), server.node, theme);
             let name = format!("{} {}", badge.glyph, server.node.name);
             Span::styled(self.fit([format!("{name} {}", badge.word), name]), badge.style.bold())
         });
-        if !has_second_line {
-            return self.draw_line(buf, area, key, names, theme);
-        }
+        self.draw_line(buf, area, Span::styled(key_name, theme.dim), names, theme);
+    }
 
-        let below = self.draw_line(buf, area, "", names, theme);
+    fn draw_notes(&self, buf: &mut Buffer, area: Rect, lab: &Lab, theme: &Theme) {
         let notes = self.servers().map(|server| self.heading_note(server, lab, theme));
-        self.draw_line(buf, below, key, notes, theme)
+        self.draw_line(buf, area, Span::styled(self.key_name, theme.dim), notes, theme);
     }
 
     /// What stands below a server's name.
@@ -272,22 +316,32 @@ impl<'a> Table<'a> {
         span!(theme.dim; "  {}", names.join(", "))
     }
 
-    /// Draws a row with up to `depth` earlier values, and returns the area below.
-    fn draw_row(&self, buf: &mut Buffer, area: Rect, row: &ComparedRow, depth: usize, theme: &Theme) -> Rect {
-        let cells = || self.shown.iter().map(|at| &row.cells[*at]);
+    fn draw_row(&self, buf: &mut Buffer, area: Rect, row: &ComparedRow<'a>, theme: &Theme) {
         let key_style = if row.differs() { theme.warn.bold() } else { Style::new() };
         let key = Span::styled(row_text(row.key), key_style);
-        let current = cells()
+        let texts = self
+            .cells(row)
             .zip(self.servers())
             .map(|(cell, server)| cell_text(cell, server, theme));
-        let mut rest = self.draw_line(buf, area, key, current, theme);
+        self.draw_line(buf, area, key, texts, theme);
+    }
 
+    fn draw_earlier_values(&self, buf: &mut Buffer, area: Rect, row: &ComparedRow<'a>, back: usize, theme: &Theme) {
         let indent = if self.width > MIN_SERVER_WIDTH + 2 { "  " } else { "" };
-        for back in 0..self.row_height(row, depth) - 1 {
-            let was = |cell: &Cell| Some(span!(theme.dim; "{indent}was {}", row_text(cell.earlier.get(back)?)));
-            rest = self.draw_line(buf, rest, "", cells().map(|cell| was(cell).unwrap_or_default()), theme);
-        }
-        rest
+        let was = |cell: &Cell| Some(span!(theme.dim; "{indent}was {}", row_text(cell.earlier.get(back)?)));
+        self.draw_line(
+            buf,
+            area,
+            "",
+            self.cells(row).map(|cell| was(cell).unwrap_or_default()),
+            theme,
+        );
+    }
+
+    fn draw_no_rows(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
+        let text = |server: &Server| if server.results.is_empty() { "  ?" } else { "  no rows" };
+        let texts = self.servers().map(|server| Span::styled(text(server), theme.dim));
+        self.draw_line(buf, area, "", texts, theme);
     }
 }
 

@@ -16,6 +16,7 @@ use crate::panels::shop;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
+use crate::widgets::rows::Shortfall;
 use crate::widgets::{self, draw_text_at};
 
 /// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
@@ -37,7 +38,7 @@ pub(crate) fn describe_rate(model: Model) -> String {
     metrics::format_rate(commits_per_second(model)).replacen("/s", RATE_UNIT, 1)
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
@@ -46,7 +47,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     // The numbers of a writer that never wrote would be taken for the shop's.
     if !top.is_empty() && model.ledger.counts().tried == 0 {
         widgets::lines(buf, inner, top);
-        return;
+        return 0;
     }
 
     // In a small panel, errors and their counts matter more than the plan.
@@ -71,7 +72,10 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let rows_for_grid = rest.height.saturating_sub(verdict.len() as u16);
     let grid_height = draw_counts_grid(buf, rest, rows_for_grid, model, theme);
     let offer = if view.medium.has_keys() { "V shows all" } else { "" };
-    widgets::draw_text_or_offer(buf, widgets::skip_top_rows(rest, grid_height), verdict, offer);
+    let below = widgets::skip_top_rows(rest, grid_height);
+    let lacks_verdict = below.is_empty() && !verdict.is_empty();
+    widgets::draw_text_or_offer(buf, below, verdict, offer);
+    usize::from(lacks_verdict)
 }
 
 /// The connections of the user's applications to this group; None if there are none.

@@ -10,7 +10,7 @@ use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use replab_model::cluster::network::links::{LinkFault, LinkFaultKind};
 use replab_model::cluster::patroni::ServiceState;
-use replab_model::lessons::script::{Script, StepProgress};
+use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Fault, LabStage, Model, Node};
 
 use crate::panels::lesson::text::without_answer;
@@ -216,6 +216,8 @@ struct StatusMessage {
     text: String,
     style: Style,
     must_be_whole: bool,
+    /// Whether to say where the rest is, if it has to be clipped.
+    refers_to_journal: bool,
 }
 
 impl StatusMessage {
@@ -233,8 +235,10 @@ impl StatusMessage {
         }
 
         let is_cut = !text.is_empty() && text != self.text;
-        if is_cut && prose::width(&text) + OFFER.len() <= available {
+        if is_cut && self.refers_to_journal && prose::width(&text) + OFFER.len() <= available {
             text += OFFER;
+        } else if is_cut && !self.refers_to_journal && prose::width(&text) < MIN_BADGE_WIDTH {
+            text.clear();
         }
         Span::styled(text, self.style)
     }
@@ -248,6 +252,7 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
             text: format!("✖ Your hand-in isn't saved: {why}. Keep the lab open while replab retries."),
             style: view.theme.bad,
             must_be_whole: true,
+            refers_to_journal: false,
         });
     }
 
@@ -259,6 +264,7 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
             text,
             style: tone(&view.theme, toast.tone),
             must_be_whole: true,
+            refers_to_journal: false,
         });
     }
 
@@ -273,17 +279,24 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
         return None;
     }
 
-    // What the lesson's own shell commands print isn't meant for the learner.
+    if script
+        .and_then(first_entry_for_text)
+        .is_some_and(|first| last_number < first)
+    {
+        return None;
+    }
+
+    // What the lesson's own shell commands and `watch` print isn't meant for the learner.
     let is_from_step = |script: &Script| {
         matches!(script.progress, StepProgress::Running { .. })
             || script.results.last().is_some_and(|step| step.after > last_number)
     };
-    let is_about_shell = last
+    let is_preparation = last
         .kind
         .commands()
         .iter()
-        .any(|command| command.shell_script().is_some());
-    if last.tone == Tone::Plain && is_about_shell && script.is_some_and(is_from_step) {
+        .any(|command| command.shell_script().is_some() || command.facts().changes_watch);
+    if last.tone == Tone::Plain && is_preparation && script.is_some_and(is_from_step) {
         return None;
     }
 
@@ -302,11 +315,23 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
         return None;
     }
 
+    let mut text = without_answer(model, last.sentences());
+    if screen.pane(Panel::Words).is_some() {
+        text = rule_text::without_repetition(text, last, model);
+    }
     Some(StatusMessage {
-        text: without_answer(model, last.sentences()),
+        text,
         style: tone(&view.theme, last.tone),
         must_be_whole,
+        refers_to_journal: script.is_none(),
     })
+}
+
+/// The number of the first journal entry that can be about the lesson's current text.
+fn first_entry_for_text(script: &Script) -> Option<usize> {
+    let earlier = &script.steps[..script.displayed_text_index()?];
+    let previous_text = earlier.iter().rposition(Step::is_text)?;
+    Some(script.results.get(previous_text)?.after)
 }
 
 /// Whether a running command, a fault's badge or the panel of the waiting commits already says what this entry does.

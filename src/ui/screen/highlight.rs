@@ -27,15 +27,24 @@ const DOUBLE: [(&str, &str); 8] = [
     ("┤", "╣"),
 ];
 
-/// The areas on the screen that the text points at.
-pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
+/// The areas on the screen that the text points at, and the targets that have none.
+pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> (Vec<Rect>, Vec<HighlightTarget>) {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
     let area = |target: &HighlightTarget| match target {
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
         HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
     };
-    targets.iter().filter_map(area).collect()
+
+    let mut areas = Vec::new();
+    let mut unplaced = Vec::new();
+    for target in targets {
+        match area(target) {
+            Some(area) => areas.push(area),
+            None => unplaced.push(target.clone()),
+        }
+    }
+    (areas, unplaced)
 }
 
 pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {

@@ -13,6 +13,7 @@ use crate::widgets::{skip_top_rows, top_rows};
 pub(crate) mod lesson;
 mod sandbox;
 mod shell;
+mod transcript;
 mod without_panels;
 
 /// Below this width and height the screen says so instead of drawing.
@@ -94,6 +95,7 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         model,
         view,
         status,
+        graph: sandbox::affected_graph(area, model, view),
         has_waiting_commits: model.has_blocked_commits(),
         terminal_rows: body.height.saturating_sub(1),
     };
@@ -150,6 +152,8 @@ struct PaneAllocator<'a> {
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
+    /// The graph that a sandbox shows unless the user has chosen a panel.
+    graph: Option<Panel>,
     has_waiting_commits: bool,
     terminal_rows: u16,
 }
@@ -163,12 +167,7 @@ impl PaneAllocator<'_> {
         if view.hides_panels(self.model) {
             self.lay_out_without_panels(body);
         } else if view.large && has_lesson {
-            // The lesson's text, choices and hints belong to the large sentence.
-            if body.height >= 20 {
-                self.lay_out_lesson(body);
-            } else {
-                self.place_panel(Panel::Lesson, body);
-            }
+            self.lay_out_below_large_text(body);
         } else if view.zoom || view.large {
             let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
             let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
@@ -205,8 +204,8 @@ impl PaneAllocator<'_> {
             .filter(|panel| *panel != Panel::Trace || !self.view.is_trace_dismissed)
     }
 
-    /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a
-    /// pane.
+    /// The panels that have no pane yet, the requested ones first. The cluster, the lesson's text and its transcript
+    /// never share a pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
         for panel in self
@@ -219,7 +218,9 @@ impl PaneAllocator<'_> {
                 deck.push(panel);
             }
         }
-        deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !self.is_placed(*panel));
+        deck.retain(|panel| {
+            !matches!(panel, Panel::Cluster | Panel::Lesson | Panel::Transcript) && !self.is_placed(*panel)
+        });
         deck
     }
 

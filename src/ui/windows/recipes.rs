@@ -1,7 +1,8 @@
-//! The recipes that a lesson's last text only names, one at a time.
+//! The recipes that a lesson's last text only names, one at a time. During a turn, it has the real command instead.
 
 use ratatui::buffer::Buffer;
 use replab_model::Model;
+use replab_model::lessons::script::Script;
 use replab_scenario::recipes::{Recipe, related_recipes};
 
 use crate::input::bindings::actions::running_lesson;
@@ -16,8 +17,8 @@ const SIZE: (u16, u16) = (80, 35);
 
 #[derive(Debug)]
 pub struct RecipesWindow {
-    /// Never empty.
-    recipes: Vec<&'static Recipe>,
+    /// In markdown, and never empty.
+    recipes: Vec<String>,
     shown: usize,
     /// First line shown.
     scroll: usize,
@@ -25,7 +26,9 @@ pub struct RecipesWindow {
 
 impl RecipesWindow {
     pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
-        let recipes: Vec<&Recipe> = related_recipes(running_lesson(model)?).collect();
+        let script = running_lesson(model)?;
+        let mut recipes = Vec::from_iter(example_for_turn(script, model));
+        recipes.extend(related_recipes(script).map(Recipe::markdown_with_title));
         if recipes.is_empty() {
             return Err("there are no recipes here; they come at the end of a lesson".to_owned());
         }
@@ -42,6 +45,23 @@ impl RecipesWindow {
     }
 }
 
+/// The real command for a turn that the lab's shells can't do, or that the lesson wouldn't notice there.
+pub(crate) fn example_for_turn(script: &Script, model: Model) -> Option<String> {
+    let wanted = script.expected_command()?;
+    if wanted.sql().is_some() || !script.lines_to_type(model).is_empty() {
+        return None;
+    }
+
+    let last_shell_line = || {
+        let line = wanted.by_hand(model)?.lines.pop()?;
+        Some(format!("on {}: `{}`", line.node, line.script))
+    };
+    let example = wanted.example(model).or_else(last_shell_line)?;
+    Some(format!(
+        "# Without replab\n\nInstead of `{wanted}`, you could do this {example}"
+    ))
+}
+
 impl Window for RecipesWindow {
     fn name(&self) -> &'static str {
         "the recipes"
@@ -51,11 +71,7 @@ impl Window for RecipesWindow {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
         let foot = "←→ recipes   ↑↓ scroll   Esc closes   HOST$ is a shell, HOST=# is psql";
         let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
-        let lines = markdown::render(
-            &self.recipes[self.shown].markdown_with_title(),
-            inner.width.into(),
-            &view.theme,
-        );
+        let lines = markdown::render(&self.recipes[self.shown], inner.width.into(), &view.theme);
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 

@@ -9,6 +9,7 @@ use crate::input::bindings::binding::KeyHandler;
 use crate::input::bindings::instructions::{binding_by_label, binding_for_command};
 use crate::input::keys::Key;
 use crate::view::View;
+use crate::windows::recipes::example_for_turn;
 
 /// Each key with its label, the most useful one first.
 pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Key, String)> {
@@ -44,6 +45,8 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     }
     if related_recipes(script).next().is_some() {
         add(Key::Char('M'), "recipes");
+    } else if example_for_turn(script, model).is_some() {
+        add(Key::Char('M'), "example");
     }
 
     add(Key::Char('$'), "shell");

@@ -135,10 +135,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
-            let short = format!("until {}  {}", condition.describe_as_goal(model), age(since));
+            let goal = format!("until {}", condition.describe_as_goal(model));
+            let short = format!("{goal}  {}", age(since));
             let long = format!("{short} of {}", metrics::format_duration_setting(*within_ms));
             // The spinner and a space come before it.
-            if long.chars().count() + 2 <= width { long } else { short }
+            prose::first_fitting([long, short], width.saturating_sub(2)).unwrap_or(goal)
         }
         (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
             format!("until {}  {}", condition.describe_as_goal(model), age(since))

@@ -1,4 +1,4 @@
-//! The SQL that the lesson has run for its text, and what each server answered.
+//! The SQL that the lesson has run for its text, and what each server answered or logged.
 
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
@@ -6,8 +6,10 @@ use replab_model::cluster::nodes::sql_result::summarize_result;
 use replab_model::lessons::script::Script;
 use replab_model::{Model, NodeName};
 
+use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose::{self, collapse_whitespace};
 use crate::theme::Theme;
+use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 
 /// A statement, and its answer from each server that was asked.
 #[derive(PartialEq)]
@@ -21,7 +23,7 @@ struct NodeResult<'a> {
     node: &'a NodeName,
     text: String,
     is_error: bool,
-    /// Whether it has rows; else it only says that the statement was carried out.
+    /// Whether it has rows or notices; else it only says that the statement was carried out.
     has_rows: bool,
 }
 
@@ -62,7 +64,7 @@ fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>>
                     node,
                     text,
                     is_error: result.error.is_some(),
-                    has_rows: !result.columns.is_empty(),
+                    has_rows: !result.columns.is_empty() || !result.notices.is_empty(),
                 }
             }
             None if model.shared.ops.contains_key(&executed.op) => NodeResult {
@@ -98,38 +100,85 @@ pub(super) fn statement_lines(
     model: Model,
     (width, max_lines): (usize, usize),
     theme: &Theme,
-) -> Vec<Line<'static>> {
+) -> (Vec<Line<'static>>, Shortfall) {
     let mut rows = statement_rows(script, model);
+    rows.extend(script.log_lines_before_shown_text().map(|(node, line)| StatementRow {
+        statement: "log",
+        answers: vec![NodeResult {
+            node,
+            text: collapse_whitespace(line),
+            is_error: true,
+            has_rows: false,
+        }],
+    }));
     let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.full_lines(width, theme)).collect();
     if whole.len() <= max_lines {
-        return whole;
+        return (whole, 0);
     }
 
-    while rows.len() > max_lines {
-        let bare = rows
-            .iter()
-            .position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
-        rows.remove(bare.unwrap_or(0));
-    }
+    let mentions = Mentions::in_current_lesson(model);
+    let ages = (0..rows.len()).rev();
+    let ranked: Vec<_> = rows
+        .iter()
+        .zip(ages)
+        .map(|(row, age)| (row.importance(age, rows.len(), &mentions), row))
+        .collect();
+
+    // The rest of an error matters more than a statement without a result.
+    let essential = ranked
+        .iter()
+        .filter(|(importance, _)| importance.is_essential())
+        .count();
+    let first_error = rows.iter().find(|row| row.has_error());
+    let reserved = first_error.map_or(0, |row| row.full_lines(width, theme).len().saturating_sub(1));
+    let height = if essential + reserved <= max_lines {
+        max_lines - reserved
+    } else {
+        max_lines
+    };
+    let fitted = fit(ranked, height, 0, Mark::Elsewhere);
 
     // The lines that are left over show errors in full.
-    let mut spare_lines = max_lines - rows.len();
+    let mut spare_lines = max_lines - fitted.shown.len();
     let mut lines = Vec::new();
-    for row in &rows {
+    for row in &fitted.shown {
         let full = row.full_lines(width, theme);
         let extra_lines = full.len().saturating_sub(1);
-        let has_error = row.answers.iter().any(|answer| answer.is_error);
-        if has_error && extra_lines <= spare_lines {
+        if row.has_error() && extra_lines <= spare_lines {
             spare_lines -= extra_lines;
             lines.extend(full);
         } else {
             lines.push(row.clipped_line(width, theme));
         }
     }
-    lines
+    if fitted.shortfall > 0
+        && let Some(last) = lines.last_mut()
+    {
+        prose::end_in_mark(last, &format!("  ▼ {} more", fitted.shortfall), width);
+    }
+    (lines, fitted.shortfall)
 }
 
 impl StatementRow<'_> {
+    fn has_error(&self) -> bool {
+        self.answers.iter().any(|answer| answer.is_error)
+    }
+
+    /// `age` is how many of the `count` rows follow it. A bare "t" is usually the lesson's check that it can go on.
+    fn importance(&self, age: usize, count: usize, mentions: &Mentions) -> Importance {
+        let is_check = age > 0 && self.answers.iter().all(|answer| answer.text == "t");
+        let verb = self.statement.split_whitespace().next().unwrap_or_default();
+        if is_check {
+            Importance::Detail(count + age)
+        } else if self.has_error() || self.answers.iter().any(|answer| answer.has_rows) {
+            Importance::Essential(age)
+        } else if mentions.contains(verb) {
+            Importance::Detail(age)
+        } else {
+            Importance::Detail(2 * count + age)
+        }
+    }
+
     /// The spans before the statement and those after it. The name of a single server stands before the statement;
     /// those of several stand before their answers.
     fn statement_and_answer_spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
@@ -169,6 +218,10 @@ impl StatementRow<'_> {
             return vec![Line::from(all)];
         }
 
+        if prose::width_of(&all) < width / 5 {
+            return prose::wrap_spans(&[all, vec![Span::raw(" ")], after].concat(), width, 4);
+        }
+
         let below: Vec<Span<'_>> = std::iter::once(Span::raw("  ")).chain(after).collect();
         let mut lines = prose::wrap_spans(&all, width, 4);
         lines.extend(prose::wrap_spans(&below, width, 4));
@@ -179,11 +232,7 @@ impl StatementRow<'_> {
     fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
         let (mut all, after) = self.statement_and_answer_spans(theme);
         let taken = prose::width_of(&all) + prose::width_of(&after);
-        let min_statement_width = if self.answers.iter().any(|answer| answer.is_error) {
-            width / 2
-        } else {
-            width / 5
-        };
+        let min_statement_width = if self.has_error() { width / 2 } else { width / 5 };
         let statement_width = width.saturating_sub(taken + 1).max(min_statement_width);
 
         let statement = prose::clip(&collapse_whitespace(self.statement), statement_width);

@@ -77,7 +77,7 @@ fn step_markdown(script: &Script, kind: &StepKind) -> String {
             let right = question.correct_choice();
             let verdict = match script.answers.get(question_step) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
-                Some(_) => format!("✖ Not quite. The answer is: **{right}**"),
+                Some(_) => format!("Not quite. The answer is: **{right}**"),
                 None => format!("**{right}**"),
             };
 

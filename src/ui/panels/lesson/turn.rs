@@ -56,7 +56,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
             turn.typed_commands(&commands)
         }
         Some(by_hand) => [turn.lab_command(wanted), turn.by_hand(&by_hand.lines)].concat(),
-        None => [turn.lab_command(wanted), turn.example(wanted)].concat(),
+        None => turn.lab_command(wanted),
     }
 }
 
@@ -133,24 +133,6 @@ impl Turn<'_> {
             count => format!("{count} commands"),
         };
         self.labelled(LABEL, &format!("`$` opens a shell, and shows the {count}"))
-    }
-
-    /// An example of the real command, for a step that the lab's shells can't do, or that the lesson wouldn't notice
-    /// there.
-    fn example(&self, wanted: &Command) -> Vec<Line<'static>> {
-        // The instructions for SQL have the statement already.
-        if wanted.sql().is_some() || self.view.focused_shell().is_some() {
-            return Vec::new();
-        }
-
-        let last_shell_line = || {
-            let line = wanted.by_hand(self.model)?.lines.pop()?;
-            Some(format!("on {}: `{}`", line.node, line.script))
-        };
-        match wanted.example(self.model).or_else(last_shell_line) {
-            Some(text) => self.labelled(" Example only ", &text),
-            None => Vec::new(),
-        }
     }
 
     /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.

@@ -32,7 +32,7 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let step = script.displayed_text_step()?;
     let kind = step.kind_name();
     let values = lab.lesson_metric_values();
-    let shown = if kind == "ask" { &[][..] } else { &step.show };
+    let shown = script.shown_metrics();
     let metrics = shown.iter().filter_map(|metric| values.get(&metric.to_string()));
     let answers = match step.kind {
         StepKind::Reveal(asked_at) => script

@@ -91,7 +91,9 @@ impl View {
         };
 
         self.shell.expected_key = ExpectedKey::of(script, model);
-        if is_new_text {
+        let is_new_solution = script.showing_solution && !self.shell.was_showing_solution;
+        self.shell.was_showing_solution = script.showing_solution;
+        if is_new_text || is_new_solution {
             self.shell.is_used_since_text = false;
         }
 
@@ -134,7 +136,9 @@ impl View {
             return false;
         }
         let Some(shell) = self.shown_shell() else { return false };
-        let has_work = |script: &Script| script.has_open_task() || !script.shells_of_step(model).is_empty();
+        let has_work = |script: &Script| {
+            !script.showing_solution && (script.has_open_task() || !script.shells_of_step(model).is_empty())
+        };
         self.shell.is_used_since_text
             || shell.terminal().alternate_screen()
             || model.shared.script.as_ref().is_none_or(has_work)

@@ -57,14 +57,14 @@ pub(super) struct MeshLayout {
 /// Divides the inside of the panel, using the best drawing that fits.
 pub(super) fn layout(inner: Rect, lab: &Lab, view: &View) -> MeshLayout {
     let error_lines = apply_error_lines(lab, usize::from(inner.width), &view.theme).len() as u16;
-    let error_height = error_lines.min(inner.height / 3);
-    let mut above = widgets::top_rows(inner, inner.height - error_height);
+    let without_rows = |count: u16| widgets::top_rows(inner, inner.height - count);
 
     // An arrow shows what fails, too: the drawing takes priority over the reasons.
     let has_arrows = |area| ring_layout(area, lab).is_some() || matrix::layout(area, lab, view).is_some();
-    if error_height > 0 && !has_arrows(above) && has_arrows(inner) {
-        above = inner;
-    }
+    let mut candidates = (0..=error_lines.min(inner.height)).rev().map(without_rows);
+    let above = candidates
+        .find(|area| error_lines == 0 || has_arrows(*area))
+        .unwrap_or_else(|| without_rows(error_lines.min(inner.height / 3)));
 
     let errors = widgets::skip_top_rows(inner, above.height);
     if let Some((groups, matrix)) = matrix::layout(above, lab, view) {

@@ -3,6 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::SubscriptionStatus;
 use replab_model::{Lab, Model};
 
@@ -11,7 +12,7 @@ use crate::panels::topology::card::state_words;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
 use crate::panels::topology::{graph, side};
-use crate::text::prose;
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::{self, draw_text_at, node_badge};
@@ -113,6 +114,34 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
             let path = arrow_path(boxes, from, to);
             draw_subscription_arrow(buf, area, &path, subscription, lab.group_at(from), &view.theme);
         }
+    }
+    draw_round_trips(buf, area, boxes, lab, &view.theme);
+}
+
+/// Labels each pair of arrows with the distance between its primaries.
+fn draw_round_trips(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, theme: &Theme) {
+    let primary = |group: usize| lab.groups.get(group)?.primary.clone().map(LinkEnd::from);
+    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+        let Some((a, b)) = primary(one).zip(primary(other)) else {
+            continue;
+        };
+        let us = lab.shared.regions.round_trip_us(&a, &b);
+        if us == 0 {
+            continue;
+        }
+
+        // The label is between the upper arrows, or on the outer one of the lower arrows.
+        let label = metrics::format_micros(us);
+        let path = arrow_path(boxes, other, one);
+        let Some(&(start, y)) = path.first() else { continue };
+        let end = path.iter().rfind(|cell| cell.1 == y).map_or(start, |cell| cell.0);
+        let x = (start + end + 1).saturating_sub(prose::width(&label) as u16) / 2;
+        let (x, y) = match (one, other) {
+            (0, 1) => (x, y - 1),
+            (0, _) => (x.max(end + 1), y),
+            _ => (x, y),
+        };
+        draw_text_at(buf, area, x, y, &label, theme.strong);
     }
 }
 

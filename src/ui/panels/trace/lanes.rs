@@ -59,6 +59,31 @@ fn width_with_times(gaps: &[u16]) -> u16 {
     gaps.iter().sum::<u16>() + 2 + TIME_WIDTH
 }
 
+fn is_synchronous(trace: &CommitTrace, standby: &NodeName) -> bool {
+    matches!(
+        trace.at_commit.states.get(standby),
+        Some(SyncState::Sync | SyncState::Quorum)
+    )
+}
+
+/// Whether the commit lacks this standby's reply, or that reply was among those that it waited for.
+pub(super) fn decides_commit(trace: &CommitTrace, standby: &NodeName) -> bool {
+    match trace
+        .required_stage()
+        .and_then(|stage| trace.first_reply(standby, stage))
+    {
+        Some(reply) => {
+            let is_in_time = trace
+                .releasing_reply()
+                .is_none_or(|last| reply.arrived_us <= last.arrived_us);
+            is_in_time && is_synchronous(trace, standby)
+        }
+        None => trace
+            .missing_replies()
+            .is_some_and(|(_, names)| names.contains(&standby)),
+    }
+}
+
 impl<'a> Lanes<'a> {
     /// Columns that a trace needs for all its lanes.
     pub fn min_width(trace: &CommitTrace) -> u16 {
@@ -68,15 +93,9 @@ impl<'a> Lanes<'a> {
     /// Spreads the lanes over `area`. If not all fit, those stay that the commit waits for, and those of the `selected`
     /// arrow.
     pub fn new(trace: &'a CommitTrace, selected: Option<&TraceEvent>, area: Rect) -> Self {
-        let missing = trace.missing_replies().map(|(_, names)| names).unwrap_or_default();
         let rank = |node: &NodeName| {
-            let decides =
-                missing.contains(&node) || trace.releasing_reply().and_then(TraceEvent::standby) == Some(node);
-            let counts = matches!(
-                trace.at_commit.states.get(node),
-                Some(SyncState::Sync | SyncState::Quorum)
-            );
-            (!decides, !counts)
+            let releases = trace.releasing_reply().and_then(TraceEvent::standby) == Some(node);
+            (!releases, !decides_commit(trace, node), !is_synchronous(trace, node))
         };
         let is_selected =
             |node: &NodeName| selected.is_some_and(|e| [e.from.node(), e.to.node()].contains(&Some(node)));

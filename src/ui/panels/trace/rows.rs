@@ -5,10 +5,14 @@ use std::cmp::Reverse;
 use replab_model::NodeName;
 use replab_model::cluster::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
 
-use crate::panels::trace::lanes::Lanes;
+use crate::panels::lesson::mentions::Mentions;
+use crate::panels::trace::lanes::{Lanes, decides_commit};
+use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 
 /// A pause of this many microseconds gets a row, if it is also a quarter of the whole trace.
 const MIN_GAP_US: u64 = 40_000;
+/// Pauses rank below all key messages, the longest first.
+const PAUSE_RANK: usize = usize::MAX;
 
 /// One line of the diagram.
 #[derive(Clone, Copy)]
@@ -22,21 +26,14 @@ pub(super) enum Row<'a> {
     Open,
 }
 
-/// How much a row matters, the most first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Importance {
-    /// The client's messages, and the current arrow.
-    Always,
-    /// The WAL and the one reply that matters, of the standby with this rank.
-    Essential(usize),
-    /// A pause of this length.
-    Pause(Reverse<u64>),
-    /// Another reply of the standby with this rank.
-    Detail(usize, Reverse<TraceMessage>),
-}
-
-/// All rows that have lanes, in order.
-fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEvent>) -> Vec<(Importance, Row<'a>)> {
+/// All rows that have lanes, in order. A standby's *key messages* are its WAL and the one reply that matters. They are
+/// essential if the commit depends on that standby, or the lesson mentions it.
+pub(super) fn ranked<'a>(
+    trace: &'a CommitTrace,
+    lanes: &Lanes,
+    selected: Option<&TraceEvent>,
+    mentions: &Mentions,
+) -> Vec<(Importance, Row<'a>)> {
     // If no reply is required and no link is slow, the diagram is about the stages of one standby.
     let shows_stages = trace.required_stage().is_none() && !trace.events.iter().any(TraceEvent::is_slow);
     let mut ranked = lanes.ranked.clone();
@@ -59,21 +56,30 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
     };
     let importance_of = |event: &TraceEvent| {
         if selected == Some(event) {
-            return Importance::Always;
+            return Importance::Heading;
         }
         let Some(node) = event.standby() else {
-            return Importance::Always;
+            return Importance::Heading;
         };
         let Some(rank) = rank(node) else {
-            return Importance::Always;
+            return Importance::Heading;
         };
 
         let is_key_message = event.message == TraceMessage::Wal || key_reply(node) == Some(event);
         if is_key_message || (shows_stages && rank == 0) {
-            Importance::Essential(rank)
-        } else {
-            Importance::Detail(rank, Reverse(event.message))
+            let is_essential = rank == 0 || decides_commit(trace, node) || mentions.contains(node.as_str());
+            return if is_essential {
+                Importance::Essential(rank)
+            } else {
+                Importance::Ordinary(rank)
+            };
         }
+
+        // A standby's later replies say more than its earlier ones.
+        let later_stages = [TraceMessage::Flushed, TraceMessage::Replayed]
+            .into_iter()
+            .filter(|stage| *stage > event.message);
+        Importance::Detail(3 * rank + later_stages.count())
     };
 
     let span = trace.events.last().map_or(0, TraceEvent::at_us);
@@ -87,7 +93,7 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
 
         let gap = event.at_us().saturating_sub(previous_us);
         if gap >= MIN_GAP_US.max(span / 4) {
-            rows.push((Importance::Pause(Reverse(gap)), Row::Gap(gap)));
+            rows.push((Importance::Ordinary(PAUSE_RANK - gap as usize / 1_000), Row::Gap(gap)));
         }
         rows.push((importance_of(event), Row::Arrow(event)));
         previous_us = event.at_us();
@@ -100,22 +106,21 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
                 rows.push((Importance::Essential(rank), Row::Missing(node)));
             }
         }
-        rows.push((Importance::Always, Row::Open));
+        rows.push((Importance::Heading, Row::Open));
     }
     rows
 }
 
-/// How many rows are essential, including one for the client's wait. With `with_details`, how many rows there are in
+/// How many rows the key messages take, including one for the client's wait. With `with_details`, how many rows there are in
 /// all.
-pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> usize {
-    let rows = all_rows(trace, lanes, None);
+pub(super) fn count(trace: &CommitTrace, rows: &[(Importance, Row)], with_details: bool) -> usize {
     if with_details {
         return rows.len();
     }
 
     let essential = rows
         .iter()
-        .filter(|(importance, _)| *importance < Importance::Pause(Reverse(u64::MAX)))
+        .filter(|(importance, row)| !matches!((importance, row), (Importance::Detail(_), _) | (_, Row::Gap(_))))
         .count();
     let has_waited = trace
         .releasing_reply()
@@ -129,22 +134,14 @@ pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> u
 }
 
 /// The `height` most important rows, in order.
-pub(super) fn select<'a>(
-    trace: &'a CommitTrace,
-    lanes: &Lanes,
-    selected: Option<&TraceEvent>,
-    height: usize,
-) -> Vec<Row<'a>> {
-    let mut rows: Vec<_> = all_rows(trace, lanes, selected).into_iter().enumerate().collect();
-    rows.sort_by_key(|(_, (importance, _))| *importance);
-    rows.truncate(height);
-    rows.sort_by_key(|(at, _)| *at);
+pub(super) fn select(ranked: Vec<(Importance, Row<'_>)>, height: usize) -> (Vec<Row<'_>>, Shortfall) {
+    let fitted = fit(ranked, height, 0, Mark::Elsewhere);
 
     // A pause is the time between the arrows that remain.
     let mut shown = Vec::new();
     let mut previous_us = 0;
     let mut has_pause = false;
-    for (_, (_, row)) in rows {
+    for row in fitted.shown {
         match row {
             Row::Gap(_) => has_pause = true,
             Row::Arrow(event) => {
@@ -158,5 +155,5 @@ pub(super) fn select<'a>(
             Row::Missing(_) | Row::Open => shown.push(row),
         }
     }
-    shown
+    (shown, fitted.shortfall)
 }

@@ -1,17 +1,19 @@
 //! The screen during a lesson: the text at the bottom, and above it the cluster and the one panel that the text is
 //! about.
 //!
-//! The text's pane depends on the screen and the lesson, not on the text, so that nothing jumps. Only a recipe may take
-//! more lines.
+//! The text's pane depends on the screen and the lesson, not on the text, so that nothing jumps. It only grows for a
+//! recipe, or for something unforeseen such as a hint or an error.
 
 use ratatui::layout::Rect;
 use replab_model::Model;
-use replab_model::lessons::script::{HighlightTarget, Script, Step};
+use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress};
 
 use crate::panels::lesson;
+use crate::screen::layout::shell::TABLE_HEIGHT;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
 use crate::widgets::pane::Pane;
+use crate::widgets::top_rows;
 
 /// Lines above the text on a screen of 80x24, in a lesson without diagrams: enough for three standbys.
 const USUAL_HEIGHT: u16 = 9;
@@ -21,7 +23,7 @@ const CLUSTER_WIDTH: u16 = 36;
 const TABLE_WIDTH: u16 = 42;
 
 /// Lines of a panel with its frame, at least.
-const PANEL_HEIGHT: u16 = 5;
+pub(super) const PANEL_HEIGHT: u16 = 5;
 /// Lines in which a table shows all that it has.
 const FULL_TABLE_HEIGHT: u16 = 14;
 
@@ -43,18 +45,56 @@ pub(crate) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_lesson(&mut self, body: Rect) {
-        let mut height = self.height_above_text(body);
+        let usual_height = self.height_above_text(body);
+        let mut height = usual_height;
         if self.shows_recipe() {
             let recipe_height = lesson::needed_height(body, self.model, self.view);
             height = height.min(body.height.saturating_sub(recipe_height));
         }
 
         let (upper, text) = split_rows(body, if height < PANEL_HEIGHT { 0 } else { height });
-        if !upper.is_empty() {
+        if self.shows_transcript() {
+            return self.lay_out_with_transcript(upper, text);
+        }
+        if height == usual_height {
             self.lay_out_cluster_and_panel(upper);
+        } else if !upper.is_empty() {
+            self.place_panel(Panel::Cluster, upper);
         }
 
         self.place_panel(Panel::Lesson, text);
+    }
+
+    /// If the text and its panel don't both fit, the large sentence stands in for the text. It can't do that for
+    /// choices, instructions or the lesson's result.
+    pub(super) fn lay_out_below_large_text(&mut self, body: Rect) {
+        let Some(script) = &self.model.shared.script else {
+            return;
+        };
+        if body.height >= 20 {
+            return self.lay_out_lesson(body);
+        }
+
+        let typed = self.shows_transcript().then_some(Panel::Transcript);
+        let cluster = (!script.highlights().is_empty()).then_some(Panel::Cluster);
+        let Some(panel) = self.pointed_panel().or(typed).or(cluster) else {
+            return self.place_panel(Panel::Lesson, body);
+        };
+
+        let text_height = lesson::essential_height(body, self.model, self.view);
+        let (upper, text) = split_rows(body, body.height.saturating_sub(text_height));
+        let is_reading = matches!(script.progress, StepProgress::Reading(_))
+            && !script.is_over()
+            && !script.is_text_stale(self.model.shared.now);
+        let min_height = if panel.is_diagram() { DIAGRAM.1 } else { TABLE_HEIGHT };
+        if upper.height >= min_height {
+            self.place_panel(panel, upper);
+            self.place_panel(Panel::Lesson, text);
+        } else if is_reading && self.view.focus != Panel::Lesson {
+            self.place_panel(panel, body);
+        } else {
+            self.place_panel(Panel::Lesson, body);
+        }
     }
 
     /// Whether the text is a recipe that must be shown whole. It need not be while the user has focused another panel.
@@ -68,12 +108,8 @@ impl PaneAllocator<'_> {
             return (body.height * 40 / 100).max(PANEL_HEIGHT);
         }
 
-        let steps = self
-            .model
-            .shared
-            .script
-            .as_ref()
-            .map_or(&[][..], |script| &script.steps);
+        let script = self.model.shared.script.as_ref();
+        let steps = script.map_or(&[][..], |script| &script.steps);
         let has_diagram = steps
             .iter()
             .flat_map(|step| &step.highlights)
@@ -82,7 +118,14 @@ impl PaneAllocator<'_> {
         let least = if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
         let wanted_for_text = 20 - least + body.height.saturating_sub(20) / 2;
         let most_for_text = (body.height * 30 / 100).max(15);
-        let text = wanted_for_text.min(most_for_text);
+        let limit = wanted_for_text.min(most_for_text);
+        let text = match script.and_then(|script| lesson::height::of_tallest_text(script, body.width)) {
+            Some(tallest) if tallest < limit => {
+                let current = lesson::essential_height(top_rows(body, tallest), self.model, self.view);
+                current.clamp(tallest, limit)
+            }
+            _ => limit,
+        };
 
         // At 80x24 the time bar of the past takes its line from the text.
         (body.height - text).max(least)
@@ -93,7 +136,10 @@ impl PaneAllocator<'_> {
     pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
         let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let drawing = (nodes * 2 + 2).clamp(7, 9);
-        let min_width = |panel: Panel| if panel.is_diagram() { DIAGRAM.0 } else { TABLE_WIDTH };
+        let min_width = |panel: Panel| {
+            let is_wide = panel.is_diagram() || panel == Panel::Compared;
+            if is_wide { DIAGRAM.0 } else { TABLE_WIDTH }
+        };
         let min_height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { 8 };
         let fits_beside = |panel| area.width >= CLUSTER_WIDTH + min_width(panel);
         let fits_below = |panel| area.height >= drawing + min_height(panel);
@@ -200,7 +246,11 @@ impl PaneAllocator<'_> {
             Panel::Replication => replication_height,
             _ => panel.wanted_height(self.model).unwrap_or(FULL_TABLE_HEIGHT),
         };
-        let needed = height_of(panel).max(DIAGRAM.1);
+        // A timeline also has lanes for the nodes that have been removed.
+        let needed = match panel {
+            Panel::Timeline => height_of(panel).max(FULL_TABLE_HEIGHT),
+            _ => height_of(panel).max(DIAGRAM.1),
+        };
 
         let mut further = Vec::new();
         for other in [Panel::Replication, Panel::Timeline, Panel::Lag] {

@@ -4,10 +4,14 @@
 //! its space.
 
 use ratatui::layout::Rect;
+use replab_model::Model;
+use replab_model::cluster::command::{Command, LinkCommand, NodeCommand, WorkloadCommand};
+use replab_model::cluster::journal::EntryKind;
+use replab_model::cluster::network::links::LinkFaultKind;
 
 use crate::panels::{patroni, rule_text, subscriptions};
 use crate::screen::layout::{PaneAllocator, split_columns, split_rows};
-use crate::view::Panel;
+use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
 
 /// Lines of a graph at least, and of a panel that the user asked for.
@@ -18,6 +22,49 @@ const CLUSTER_HEIGHT: u16 = 8;
 const TEXT_HEIGHT: u16 = 6;
 const WRITES_HEIGHT: u16 = 4;
 const TRACE_HEIGHT: u16 = 12;
+
+/// From this size up, a screen shows a graph without being asked.
+const SIZE_WITH_GRAPH: (u16, u16) = (100, 30);
+
+/// The graph that shows the effect of the last action. None on a screen that is too small for it.
+pub(super) fn affected_graph(screen: Rect, model: Model, view: &View) -> Option<Panel> {
+    if screen.width < SIZE_WITH_GRAPH.0 || screen.height < SIZE_WITH_GRAPH.1 || model.shared.script.is_some() {
+        return None;
+    }
+    if model.nodes.len() == 1 {
+        return Some(Panel::Latency);
+    }
+
+    let affected = model
+        .shared
+        .journal
+        .entries()
+        .rev()
+        .find_map(|entry| match &entry.kind {
+            EntryKind::Command(command) => graph_affected_by(command.split_group().1, model),
+            _ => None,
+        });
+    // A sandbox that opens with a diagram keeps it until an action affects a graph.
+    let has_own_diagram = view.opening_panel.is_some_and(Panel::is_diagram);
+    affected.or((!has_own_diagram).then_some(Panel::Latency))
+}
+
+/// None for a command that affects neither graph, or that only ends a fault.
+fn graph_affected_by(command: &Command, model: Model) -> Option<Panel> {
+    let is_synchronous = || model.write_target_rule().is_some_and(|rule| rule.is_on());
+    match command {
+        Command::Rule(_) | Command::Workload(WorkloadCommand::Commit(_) | WorkloadCommand::Clients(_)) => {
+            Some(Panel::Latency)
+        }
+        Command::Link(LinkCommand::Inject(LinkFaultKind::Slow(_), _)) | Command::Region(_) if is_synchronous() => {
+            Some(Panel::Latency)
+        }
+        Command::Link(LinkCommand::Inject(..))
+        | Command::Node(NodeCommand::PauseReplay(_) | NodeCommand::PowerAction(..))
+        | Command::Workload(WorkloadCommand::Rate(_)) => Some(Panel::Lag),
+        _ => None,
+    }
+}
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_wide(&mut self, body: Rect) {
@@ -125,7 +172,9 @@ impl PaneAllocator<'_> {
             area = below;
         }
 
-        self.place_other_panels(area);
+        let mut deck = self.deck();
+        deck.sort_by_key(|panel| Some(*panel) != self.graph && self.requested_panels().all(|other| other != *panel));
+        self.place_deck(deck, area);
     }
 
     pub(super) fn lay_out_medium(&mut self, body: Rect) {
@@ -148,6 +197,8 @@ impl PaneAllocator<'_> {
         self.place_panel(Panel::Cluster, cluster);
         self.place_panel(Panel::Replication, replication);
 
+        rest = self.place_graph_beside(rest);
+
         // Waiting commits get a pane of their own, if there is room for two.
         let deck = self.deck();
         if self.has_waiting_commits && rest.height >= 2 * TEXT_HEIGHT && !deck.contains(&self.view.focus) {
@@ -167,6 +218,23 @@ impl PaneAllocator<'_> {
         self.place_other_panels(rest);
     }
 
+    /// Gives half of the area to the affected graph, unless the user has chosen a panel for it. Returns the rest.
+    fn place_graph_beside(&mut self, area: Rect) -> Rect {
+        let deck = self.deck();
+        let is_narrow = |panel| matches!(panel, Panel::Words | Panel::Writes | Panel::Commits | Panel::Patroni);
+        let is_chosen =
+            |panel| self.view.recent.contains(&panel) || self.requested_panels().any(|other| other == panel);
+        let needs_area = |panel| self.view.focus == panel || (is_chosen(panel) && !is_narrow(panel));
+        match self.graph {
+            Some(graph) if !self.front_panel(&deck).is_some_and(needs_area) => {
+                let (left, right) = split_columns(area, area.width / 2);
+                self.place_panel(graph, right);
+                left
+            }
+            _ => area,
+        }
+    }
+
     pub(super) fn lay_out_narrow(&mut self, body: Rect) {
         let lines = (self.model.nodes.len() + self.model.shared.group_names.len()) as u16 + 2;
         let (cluster, rest) = split_rows(body, lines.clamp(3, body.height.max(6) / 2));
@@ -176,7 +244,10 @@ impl PaneAllocator<'_> {
 
     /// Gives all panels that have no pane this one, with a tab for each.
     fn place_other_panels(&mut self, area: Rect) {
-        let deck = self.deck();
+        self.place_deck(self.deck(), area);
+    }
+
+    fn place_deck(&mut self, deck: Vec<Panel>, area: Rect) {
         if let Some(panel) = self.front_panel(&deck) {
             self.panes.push(Pane { panel, area, deck });
         }

@@ -16,13 +16,14 @@ const SHELL_SQUEEZED: u16 = 5;
 const SHELL_UNFOCUSED: u16 = 3;
 
 /// Lines of a table with its frame, beside the cluster's drawing.
-const TABLE_HEIGHT: u16 = 7;
+pub(super) const TABLE_HEIGHT: u16 = 7;
 
 /// Columns that the commands of a lesson are written for.
 pub(super) const COMMAND_WIDTH: u16 = 80;
 
 impl PaneAllocator<'_> {
-    /// A shell that isn't in use is hidden in favour of a recipe, or of a panel that the text points at.
+    /// A shell that isn't in use is hidden in favour of a recipe, of what the lab has typed, or of a panel
+    /// that the text points at.
     pub(super) fn shows_shell(&self, body: Rect) -> bool {
         if self.view.shown_shell().is_none() {
             return false;
@@ -31,10 +32,10 @@ impl PaneAllocator<'_> {
             return true;
         }
         let has_width_for_both = body.width >= 2 * COMMAND_WIDTH;
-        !self.shows_recipe() && (has_width_for_both || self.pointed_panel().is_none())
+        !self.shows_recipe() && !self.shows_transcript() && (has_width_for_both || self.pointed_panel().is_none())
     }
 
-    fn pointed_panel(&self) -> Option<Panel> {
+    pub(super) fn pointed_panel(&self) -> Option<Panel> {
         panels_of(self.model.shared.script.as_ref()?.highlights(), self.model).next()
     }
 

@@ -14,6 +14,9 @@ const MIN_TEXT_HEIGHT: u16 = 6;
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_without_panels(&mut self, body: Rect) {
+        if self.shows_transcript() && !self.view.is_shell_in_use(self.model) {
+            return self.place_text_above_transcript(body);
+        }
         if self.view.shown_shell().is_none() {
             return self.place_panel(Panel::Lesson, body);
         }
