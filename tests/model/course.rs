@@ -88,7 +88,7 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
     );
 }
 
-/// The lines to type, or the key that shows them; the statement; or else an example that says that it is one.
+/// The lines to type, or the key that shows them; the statement; or else the key for an example.
 fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
     let script = lab.shared.script.as_ref().unwrap();
     let to_type = script.lines_to_type(lab.first_group());
@@ -105,7 +105,11 @@ fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
     let command = &script.current_step().unwrap().commands()[0];
     match command.sql() {
         Some(sql) => words(drawn).contains(&words(&sql.text)),
-        None => drawn.contains("Example only"),
+        None => {
+            let mut view = view();
+            press(&mut view, lab, Key::Char('M'));
+            drawn.contains("M example") && picture(lab, &view, (80, 24)).contains(&command.to_string())
+        }
     }
 }
 
@@ -179,7 +183,13 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             }
 
             if !step.related_recipes.is_empty() {
-                wanted.push("M shows");
+                wanted.push("M recipes");
+                let is_summary = step.headline() == "What to remember";
+                wanted.extend(
+                    text.split_whitespace()
+                        .last()
+                        .filter(|word| is_summary && !word.contains(['*', '`'])),
+                );
             }
 
             let mut lab = reads(&script, at);

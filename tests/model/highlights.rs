@@ -321,7 +321,7 @@ fn lesson_shows_one_panel() {
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
             let mut shown: Vec<_> = titles.into_iter().filter(|title| drawn.contains(title)).collect();
-            assert_eq!(shown.len() > 1, size.1 >= 45, "{drawn}");
+            assert_eq!(shown.len() > 1, size.1 >= 35, "{drawn}");
             shown.sort_by_key(|title| drawn.find(title));
             shown.truncate(1);
             shown

@@ -501,6 +501,7 @@ fn windows() -> Vec<Box<dyn Window>> {
             list: CommandList {
                 partner_index: 9,
                 line: 9,
+                requested: None,
             },
             amount: 9,
             ..LinkWindow::new(name("s1"))

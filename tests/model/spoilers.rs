@@ -1,152 +1,15 @@
-//! What a learner sees with each text: the SQL that ran for it, and with a question not its answer. Lessons are played
-//! from their recordings.
+//! No screen gives away the answer to its question. Lessons are played from their recordings.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::sync::Mutex;
 
-use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput, Playback};
-use replab_model::lessons::script::{Step, StepKind, StepProgress};
-use replab_model::{Lab, Stamp, update};
-use replab_pg::versions::major_of;
-use replab_recording::messages;
-use replab_scenario::{Edition, SHIPPED};
+use replab_model::cluster::messages::Playback;
+use replab_model::lessons::script::StepKind;
+use replab_model::{Lab, Stamp};
+use replab_scenario::SHIPPED;
 use replab_ui::{Panel, View};
 
+use crate::read_along::check_lessons;
 use crate::screens::{picture, view};
-
-type Messages = Vec<(Stamp, Msg)>;
-
-/// The recorded lesson with the texts that it has today; None if its actions have changed since.
-fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
-    let up = messages.iter().find_map(|(_, msg)| match msg {
-        Msg::Done(
-            _,
-            OpOutcome {
-                result: Ok(OpOutput::BroughtUp { postgres, .. }),
-                ..
-            },
-        ) => major_of(postgres),
-        _ => None,
-    });
-
-    let today = replab_scenario::load_for_edition(
-        name,
-        Edition {
-            major: up?,
-            ..Edition::default()
-        },
-    )
-    .unwrap()
-    .script
-    .steps;
-
-    let actions = |steps: &[Step]| -> Vec<StepKind> {
-        steps
-            .iter()
-            .filter(|step| !step.is_text())
-            .map(|step| step.kind.clone())
-            .collect()
-    };
-    let mut recording_bytes = messages.clone();
-    let opened = |msg: &mut Msg| {
-        if let Msg::Open(opening) = msg {
-            opening.script.take()
-        } else {
-            None
-        }
-    };
-
-    let (at, mut script) = recording_bytes
-        .iter_mut()
-        .enumerate()
-        .find_map(|(at, (_, msg))| Some((at, opened(msg)?)))?;
-    if actions(&script.steps) != actions(&today) {
-        return None;
-    }
-
-    script.steps = today;
-    if let Msg::Open(opening) = &mut recording_bytes[at].1 {
-        opening.script = Some(script);
-    }
-
-    Some(recording_bytes)
-}
-
-fn at(lab: &Lab) -> usize {
-    lab.shared.script.as_ref().map_or(0, |script| script.at)
-}
-
-/// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the
-/// texts. None if it doesn't end.
-fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
-    // A task is passed at once by a learner, too: the goal keeps its text.
-    let is_read = |step: &Step| step.is_text() && !matches!(step.kind, StepKind::Task(_));
-    let mut lab = Lab::default();
-    let mut passed = Vec::new();
-    for (number, (now, msg)) in messages.iter().enumerate() {
-        let before = at(&lab);
-        update(&mut lab, *now, msg.clone());
-        if at(&lab) > before {
-            let steps = &lab.shared.script.as_ref()?.steps;
-            let texts: Vec<usize> = (before..at(&lab)).filter(|step| is_read(&steps[*step])).collect();
-            passed.extend((!texts.is_empty()).then_some((number, texts)));
-        }
-    }
-
-    lab.shared
-        .script
-        .as_ref()
-        .is_some_and(|script| script.results.len() == script.steps.len())
-        .then_some(passed)
-}
-
-/// The lab at each text of a lesson, as a learner sees it who reads along.
-fn read_along(name: &str) -> Vec<(usize, Lab)> {
-    let recording_bytes = fs::read(format!("{}/tests/recordings/{name}.replab", crate::ROOT)).unwrap();
-    let recording_bytes: Messages = messages(&recording_bytes).collect();
-
-    // With a new condition of a text, the recorded answers may come too early: then the old texts are read.
-    let today = with_current_texts(name, &recording_bytes)
-        .and_then(|recording_bytes| Some((texts(&recording_bytes)?, recording_bytes)));
-    let (passed, recording_bytes) = today
-        .or_else(|| Some((texts(&recording_bytes)?, recording_bytes)))
-        .unwrap_or_else(|| panic!("{name} doesn't end"));
-    let mut lab = Lab::default();
-    let mut next = passed.into_iter().peekable();
-    let mut seen = Vec::new();
-
-    for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
-        if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
-            let mut read = lab.clone();
-            read.shared
-                .script
-                .iter_mut()
-                .for_each(|script| script.interactive = true);
-            update(&mut read, now, msg.clone());
-
-            for text in texts {
-                while at(&read) < text {
-                    let asks = matches!(read.shared.script.as_ref().unwrap().progress, StepProgress::Asking(_));
-                    let before = at(&read);
-                    update(
-                        &mut read,
-                        now,
-                        Msg::Play(if asks { Playback::Answer(0) } else { Playback::Next }),
-                    );
-
-                    assert!(
-                        at(&read) > before,
-                        "{name} stands at step {before}, before the text of step {text}"
-                    );
-                }
-                seen.push((text, read.clone()));
-            }
-        }
-        update(&mut lab, now, msg);
-    }
-    seen
-}
 
 /// Words that carry no answer by themselves.
 const STOP_WORDS: &str = "a again all an and another any are as at be been before both but by can do does each every for from get gets goes had has \
@@ -164,7 +27,7 @@ fn words(text: &str) -> BTreeSet<String> {
 }
 
 /// Words of a right answer that mean something else on the screen.
-const HARMLESS: [(&str, &str, &str); 5] = [
+const HARMLESS: [(&str, &str, &str); 7] = [
     ("03-read-replicas", "clients", "how many there are"),
     (
         "11-any-tolerates-a-slow-node",
@@ -173,6 +36,12 @@ const HARMLESS: [(&str, &str, &str); 5] = [
     ),
     ("18-a-report-freezes-writes", "commits", "the title of a panel"),
     ("32-chatty-protocols", "insert", "a row of the comparison"),
+    ("61-the-restore-lacks-rows", "archived", "a lane of the timeline"),
+    (
+        "71-an-order-of-checks",
+        "password",
+        "the log line that the learner is asked to read",
+    ),
     ("", "answers gives hint", "the keys for any question"),
 ];
 
@@ -239,53 +108,9 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     found
 }
 
-/// Texts without the SQL that ran for them, and texts that it leaves no space for.
-fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
-    let runs_sql = |lab: &Lab| {
-        !lab.shared
-            .script
-            .as_ref()
-            .unwrap()
-            .statements_before_shown_text()
-            .is_empty()
-    };
-    let mut found = Vec::new();
-
-    for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
-        let drawn = picture(lab, &view(), (80, 24));
-        let text = drawn.lines().skip_while(|line| !line.contains("─ text "));
-        let lines = text
-            .filter(|line| line.starts_with("  ") && line.contains("→ "))
-            .count();
-        if !(1..=3).contains(&lines) || ["line more", "lines more"].iter().any(|more| drawn.contains(more)) {
-            found.push(format!("{name}, step {}: {lines} answers\n{drawn}", at + 1));
-        }
-    }
-    found
-}
-
 #[test]
-fn no_screen_answers_its_question_and_each_text_has_its_sql() {
-    let left = Mutex::new(SHIPPED.iter().map(|(name, _)| *name));
-    let found = Mutex::new(Vec::new());
-    let read_some = || {
-        loop {
-            let next = left.lock().unwrap().next();
-            let Some(name) = next else { return };
-            let texts = read_along(name);
-            found
-                .lock()
-                .unwrap()
-                .extend(find_spoilers(name, &texts).into_iter().chain(lack_sql(name, &texts)));
-        }
-    };
-
-    std::thread::scope(|scope| {
-        scope.spawn(read_some);
-        read_some();
-    });
-    let found = found.into_inner().unwrap();
-    assert!(found.is_empty(), "{} screens:\n{}", found.len(), found.join("\n"));
+fn no_screen_answers_its_question() {
+    check_lessons(SHIPPED.iter().map(|(name, _)| *name), find_spoilers);
 }
 
 #[test]

@@ -282,6 +282,33 @@ fn the_last_required_reply_releases_the_commit() {
 }
 
 #[test]
+fn a_small_diagram_has_every_reply_that_the_commit_needed() {
+    let standbys = [
+        ("s1", "p", "quorum", 100),
+        ("s2", "p", "quorum", 0),
+        ("s3", "p", "quorum", 2),
+    ];
+    let mut lab = lab_with(&[trace("ANY 2 (s1, s2, s3)", CommitLevel::On, &standbys, Some(5_100))]);
+    let lesson = "title = 'T'\nsummary = 'S'\nstep = [{ say = 'Two replies.', at = ['trace'] }]";
+    lab.shared.script = Some(replab_scenario::parse("t", lesson).unwrap().script);
+    for size in [(80, 24), (80, 23)] {
+        let drawn = picture(&lab, &view(), size);
+        let (before_ok, _) = drawn.split_once("─ OK ─").expect(&drawn);
+        let replies = before_ok
+            .lines()
+            .filter(|line| line.contains('◀') && line.contains("flushed"));
+        assert_eq!(replies.count(), 2, "{drawn}");
+    }
+}
+
+#[test]
+fn a_reply_with_two_stages_is_named_after_the_required_one() {
+    let mut trace = trace("FIRST 1 (s1)", CommitLevel::On, &[("s1", "p", "sync", 0)], Some(2_000));
+    trace.events.retain(|event| event.message != TraceMessage::Flushed);
+    assert_eq!(trace.label_of(trace.releasing_reply().unwrap()), "flushed");
+}
+
+#[test]
 fn a_blocked_commit_names_the_missing_replies() {
     let cases = [
         ("FIRST 1 (s1)", ["", "async", ""], "the \"flushed\" reply from s1."),

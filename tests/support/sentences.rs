@@ -43,7 +43,15 @@ pub fn is_cut_silently(screen: &str, text: &str) -> bool {
 /// Checks a sandbox's newest message and its explanation of the rule, on the two smallest layouts.
 pub fn assert_no_silent_cut(lab: &Lab) {
     let mut texts = vec![lab.first_group().describe_commit_wait().text];
-    texts.extend(lab.shared.journal.entries().next_back().map(|entry| entry.text.clone()));
+    // The message doesn't repeat that explanation.
+    let explanation = lab.first_group().describe_rule().text;
+    texts.extend(
+        lab.shared
+            .journal
+            .entries()
+            .next_back()
+            .map(|entry| entry.text.replace(&explanation, "")),
+    );
 
     for size in [(60, 16), (80, 24)] {
         let screen = picture(

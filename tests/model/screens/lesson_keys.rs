@@ -207,7 +207,7 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
 fn the_core_path_leads_through_the_drills() {
     let source = |number: &str| BUILT_IN.find(number).unwrap().source.clone();
     let after = |number: &str| NextLesson::in_course(&BUILT_IN, &replab_scenario::load(number).unwrap().script, true);
-    assert_eq!(after("11"), NextLesson::Named(source("28")));
+    assert_eq!(after("11"), NextLesson::Named(source("03")));
     assert_eq!(after("59"), NextLesson::FirstDrill(source("72")));
     assert_eq!(after("72"), NextLesson::Named(source("73")));
 

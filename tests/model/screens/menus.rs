@@ -155,6 +155,7 @@ fn windows() {
             list: CommandList {
                 partner_index: 0,
                 line: 4,
+                requested: None,
             },
             ..LinkWindow::new(name("s1"))
         }),

@@ -1,6 +1,7 @@
 //! The sandbox leads to a failover: the key line, the outlook, lag against the primary, and the windows on the way.
 
 use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::{Actor, EntryKind, Tone};
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeState, Sample};
 use replab_model::cluster::replication::takeover::Takeover;
@@ -447,4 +448,45 @@ fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
     );
     let thaw = Intent::Command("thaw s1".parse().unwrap());
     assert_eq!(press(&mut view(), &lab.model, Key::Char('f')), [thaw]);
+}
+
+#[test]
+fn the_graph_that_the_last_action_affects_is_shown_without_a_key() {
+    let mut lab = models::loaded();
+    for (action, title) in [
+        ("replay pause s1", "╭ Lag"),
+        ("sync any 1 (s1, s2)", "╭ Commit latency"),
+    ] {
+        let entry = EntryKind::Command(action.parse().unwrap());
+        models::log_kind(&mut lab, 190.0, Actor::User, entry, Tone::Plain, action, &[]);
+        for size in [(100, 30), (120, 30), (120, 36), (140, 40), (160, 45)] {
+            let drawn = picture(&lab, &view(), size);
+            assert!(drawn.contains(title), "{drawn}");
+
+            let mut chosen = view();
+            chosen.focus_on(Panel::Slots);
+            chosen.focus_on(Panel::Cluster);
+            assert!(picture(&lab, &chosen, size).contains("╭ Slots"));
+        }
+    }
+}
+
+#[test]
+fn a_new_rule_is_explained_once() {
+    let mut lab = models::live(2, "FIRST 1 (s1)");
+    let explanation = lab.first_group().describe_rule().text;
+    let entry = EntryKind::CommandDone("sync first 1 (s1)".parse().unwrap());
+    models::log_kind(
+        &mut lab,
+        190.0,
+        Actor::User,
+        entry,
+        Tone::Plain,
+        &format!("Done. {explanation}"),
+        &[],
+    );
+    for size in [(80, 24), (120, 30), (120, 36), (200, 50)] {
+        let drawn = picture(&lab, &view(), size);
+        assert_eq!(drawn.matches(&explanation[..24]).count(), 1, "{drawn}");
+    }
 }

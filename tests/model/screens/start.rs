@@ -156,9 +156,16 @@ fn search_finds_titles_first_and_then_texts() {
         ("first 2", 9),
         ("multi master", 28),
         ("chatty", 32),
+        ("Master-Slave", 1),
+        ("failback", 22),
+        ("high availability", 64),
+        ("last write wins", 28),
+        ("docker compose", 32),
     ] {
         assert_eq!(search(&menu, query).first(), Some(&first), "{query}");
     }
+    assert_eq!(search(&menu, "slave"), search(&menu, "standby"));
+    assert!(search(&menu, "insert hangs")[..2].contains(&73));
     assert!(search(&menu, "disk full").contains(&74));
     assert!(search(&menu, "mysql").is_empty());
 }
@@ -201,9 +208,9 @@ fn the_course_continues_where_the_learner_was() {
     for (latest, next) in [
         (None, 8),
         (Some(Latest::Left(index(50))), 50),
-        (Some(Latest::Finished(index(11))), 28),
-        (Some(Latest::Finished(index(50))), 5),
-        (Some(Latest::Finished(index(59))), 5),
+        (Some(Latest::Finished(index(2))), 28),
+        (Some(Latest::Finished(index(50))), 6),
+        (Some(Latest::Finished(index(59))), 6),
     ] {
         menu.latest = latest;
         assert_eq!(menu.next_lesson().unwrap().number, Some(next), "{latest:?}");

@@ -1,0 +1,234 @@
+//! Whatever a lesson says, the screen shows: every text of every lesson is drawn at five sizes.
+//!
+//! To read the screens yourself, set `REPLAB_SCREENS` to a folder.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use ratatui::buffer::Cell;
+use replab_model::Lab;
+use replab_model::cluster::command::ShellLine;
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_scenario::SHIPPED;
+use replab_scenario::course::BUILT_IN;
+use replab_ui::{View, render_and_report};
+
+use crate::read_along::{check_lessons, read_along};
+use crate::screens::{picture, text, view};
+use crate::turn_keys::named_keys_do_the_turn;
+
+const SMALL: (u16, u16) = (80, 24);
+const SIZES: [(u16, u16); 5] = [SMALL, (100, 30), (120, 30), (120, 36), (160, 45)];
+
+fn is_in_first_stage(name: &str) -> bool {
+    BUILT_IN
+        .lessons_in(&BUILT_IN.stages[0])
+        .any(|lesson| lesson.name == name)
+}
+
+fn letters_and_digits(text: &str) -> String {
+    text.replace(|c: char| !c.is_alphanumeric(), "")
+}
+
+/// What must be on the screen, apart from the panels: the value that the text relies on, and the beginning of the
+/// last command that the lab has typed for it.
+fn expected_texts(lab: &Lab, script: &Script, at: usize) -> Vec<String> {
+    let step = &script.steps[at];
+    let mut expected = Vec::new();
+    if !["say", "look", "reveal"].contains(&step.kind_name()) {
+        return expected;
+    }
+
+    if step.show.is_empty() {
+        for condition in step
+            .holds
+            .iter()
+            .filter(|condition| condition.quantity_name() != "watched")
+        {
+            let model = lab
+                .iter()
+                .find(|model| condition.metric().belongs_to_group(*model))
+                .unwrap();
+            expected.push(condition.metric().describe_current(model));
+        }
+    }
+
+    let previous_text = script.steps[..at].iter().rposition(Step::is_text);
+    if let Some(entry) = script
+        .transcript
+        .last()
+        .filter(|entry| Some(entry.step) > previous_text)
+    {
+        expected.push(format!("{}$ {:.12}", entry.node, entry.script));
+    }
+    expected
+}
+
+fn check_screens(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
+    let mut faults = Vec::new();
+    for (at, _) in stops.iter().filter(|(_, lab)| !named_keys_do_the_turn(lab)) {
+        faults.push(format!("{name}-{at:03}: the keys that the turn names don't do it"));
+    }
+    for size in SIZES {
+        let mut view = View { size, ..view() };
+        let mut dividers = BTreeSet::new();
+        for (at, lab) in stops {
+            let script = lab.shared.script.as_ref().unwrap();
+            view.sync_with_lesson(lab);
+            let (buffer, mut omissions) = render_and_report(lab, &view);
+            let screen = text(&buffer);
+            let label = format!("{name}-{at:03}-{}-{}x{}", script.steps[*at].kind_name(), size.0, size.1);
+            if let Ok(folder) = std::env::var("REPLAB_SCREENS") {
+                fs::write(format!("{folder}/{label}.txt"), &screen).unwrap();
+            }
+
+            let is_marked = screen.lines().any(|line| line.contains('▼') && line.contains(" more"));
+            // A long recipe has pages.
+            if is_marked && (script.steps[*at].is_recipe() || (size == SMALL && !BUILT_IN.is_core_lesson(name))) {
+                omissions.cuts.clear();
+            }
+            let mut missing = expected_texts(lab, script, *at);
+            missing.retain(|expected| !letters_and_digits(&screen).contains(&letters_and_digits(expected)));
+            if omissions != replab_ui::Omissions::default() || !missing.is_empty() {
+                faults.push(format!("{label}: {omissions:?}, {missing:?}\n{screen}"));
+            }
+
+            if !script.hides_panels() && !script.steps[*at].is_recipe() {
+                dividers.insert(screen.lines().position(|line| line.contains("─ text ")));
+            }
+        }
+        if dividers.len() > 1 {
+            faults.push(format!(
+                "{name} at {size:?}: the text jumps between the rows {dividers:?}"
+            ));
+        }
+    }
+    faults
+}
+
+#[test]
+fn the_first_stage_shows_its_evidence() {
+    let names = SHIPPED.iter().map(|(name, _)| *name);
+    check_lessons(names.filter(|name| is_in_first_stage(name)), check_screens);
+}
+
+#[test]
+#[ignore = "the short check runs it"]
+fn the_other_lessons_show_their_evidence() {
+    let names = SHIPPED.iter().map(|(name, _)| *name);
+    check_lessons(names.filter(|name| !is_in_first_stage(name)), check_screens);
+}
+
+fn stop_at(stops: &[(usize, Lab)], is_wanted: impl Fn(&Step) -> bool) -> Lab {
+    let found = stops
+        .iter()
+        .find(|(at, lab)| is_wanted(&lab.shared.script.as_ref().unwrap().steps[*at]));
+    found.unwrap().1.clone()
+}
+
+#[test]
+fn the_output_of_a_printed_command_is_shown_where_it_is_discussed() {
+    let by_hand = read_along("02-by-hand");
+    let on_call = read_along("71-an-order-of-checks");
+    for stops in [&by_hand, &on_call] {
+        let script = stops.last().unwrap().1.shared.script.as_ref().unwrap();
+        for (at, step) in script.steps.iter().enumerate() {
+            if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
+                for line in ShellLine::all_in(text) {
+                    let mut typed = script.transcript.iter();
+                    assert!(
+                        typed.any(|entry| entry.step == at + 1 && entry.script == line.script),
+                        "{text}"
+                    );
+                }
+            }
+        }
+    }
+
+    for (lab, output) in [
+        (
+            stop_at(&by_hand, |step| step.chapter.as_deref() == Some("Wrong host")),
+            "127.0.0.1",
+        ),
+        (stop_at(&on_call, |step| step.kind_name() == "ask"), "| SyncRep"),
+        (stop_at(&on_call, |step| step.kind_name() == "reveal"), "| SyncRep"),
+    ] {
+        for size in SIZES {
+            let screen = picture(&lab, &view(), size);
+            assert!(screen.contains(output), "{screen}");
+        }
+    }
+}
+
+#[test]
+fn a_log_line_that_the_lesson_expects_is_shown() {
+    let lab = stop_at(&read_along("37-wal-already-removed"), |step| {
+        step.kind_name() == "reveal"
+    });
+    let screen = picture(&lab, &view(), (120, 30));
+    assert!(
+        letters_and_digits(&screen).contains("hasalreadybeenremoved"),
+        "{screen}"
+    );
+}
+
+#[test]
+fn large_text_keeps_the_highlighted_panel() {
+    for (_, lab) in read_along("01-first-steps") {
+        if lab.shared.script.as_ref().unwrap().is_learners_turn() {
+            continue;
+        }
+        for size in SIZES {
+            let (buffer, omissions) = render_and_report(
+                &lab,
+                &View {
+                    size,
+                    large: true,
+                    ..view()
+                },
+            );
+            assert!(omissions.unplaced.is_empty(), "{}", text(&buffer));
+        }
+    }
+}
+
+#[test]
+fn the_right_answer_is_green_after_a_wrong_one() {
+    let mut lab = stop_at(&read_along("01-first-steps"), |step| step.kind_name() == "reveal");
+    let script = lab.shared.script.as_mut().unwrap();
+    let asked_at = script.steps[script.at].revealed_question_index().unwrap();
+    let question = script.question_at_step(asked_at).unwrap().clone();
+    script
+        .answers
+        .insert(asked_at, (question.answer + 1) % question.choices.len());
+
+    let view = view();
+    let (buffer, _) = render_and_report(&lab, &view);
+    let green = buffer.content.iter().filter(|cell| Some(cell.fg) == view.theme.good.fg);
+    let green: String = green.map(Cell::symbol).collect();
+    assert!(
+        letters_and_digits(&green).contains(&letters_and_digits(question.correct_choice())),
+        "{green}"
+    );
+}
+
+#[test]
+fn the_first_stage_ends_each_lesson_on_its_summary_and_announces_its_own_end() {
+    let stage = &BUILT_IN.stages[0];
+    let mut endings = Vec::new();
+    for lesson in BUILT_IN.lessons_in(stage) {
+        let steps = replab_scenario::load(&lesson.source).unwrap().script.steps;
+        assert_eq!(
+            steps.iter().rfind(|step| step.is_text()).unwrap().headline(),
+            "What to remember"
+        );
+        endings.extend(BUILT_IN.stage_ending_with(&lesson.source).map(|_| lesson.number));
+    }
+    assert_eq!(endings, [32]);
+
+    let view = View {
+        ending_stage: Some(stage.title.clone()),
+        ..view()
+    };
+    assert!(picture(&crate::support::models::lesson_over(), &view, SMALL).contains(&stage.title));
+}
