@@ -317,17 +317,29 @@ async fn a_delay_adds_latency_and_keeps_the_order() {
     // The end comes last, and no earlier than the delay.
     assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
     sending.await.unwrap();
+    drop(near_in);
+}
 
-    // A new connection takes a round trip more, as TCP's handshake would.
-    let mut late = TcpStream::connect(relay.address()).await.unwrap();
+#[lab_test]
+async fn a_new_connection_takes_a_round_trip_more_as_a_handshake_would() {
+    let listener = TcpListener::bind(ANY).await.unwrap();
+    let (relay, _) = relay_to(Some(listener.local_addr().unwrap()));
+    relay.set_faults(RelayFaults {
+        up: slow(60, 0),
+        down: slow(120, 0),
+    });
+    relay.wait_for_faults_applied().await;
+
     let began = Instant::now();
-    late.write_all(b"x").await.unwrap();
+    let mut near = TcpStream::connect(relay.address()).await.unwrap();
+    near.write_all(b"x").await.unwrap();
+    let (mut far, _) = timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
+    assert_eq!(timeout(TIMEOUT, far.read_u8()).await.unwrap().unwrap(), b'x');
     assert!(
-        late.read(&mut [0]).await.is_err() || began.elapsed() >= Duration::from_millis(180),
+        began.elapsed() >= Duration::from_millis(180 + 60),
         "{:?}",
         began.elapsed()
     );
-    drop(near_in);
 }
 
 #[lab_test]
