@@ -170,7 +170,7 @@ fn has_cause(model: Model, cause: &str) -> bool {
     model
         .problems()
         .iter()
-        .any(|found| model.diagnose(found).cause == cause)
+        .any(|found| model.diagnose(found).cause.word() == cause)
 }
 
 fn link_of_s1(model: Model) -> Option<LinkStatus> {

@@ -2,6 +2,7 @@
 //! each other's types. A subject that wants a command to run returns it, and `update` starts it.
 
 pub mod archive;
+pub mod cause_name;
 pub mod command;
 pub mod failover;
 pub mod fault_log;

@@ -38,7 +38,11 @@ fn findings(lab: &Lab, node: &str) -> Vec<Diagnosis> {
 }
 
 async fn until_cause(harness: &mut Harness, node: &str, cause: &str) -> Diagnosis {
-    let find = |lab: &Lab| findings(lab, node).into_iter().find(|found| found.cause == cause);
+    let find = |lab: &Lab| {
+        findings(lab, node)
+            .into_iter()
+            .find(|found| found.cause.word() == cause)
+    };
     harness.until_lab(&format!("the cause {cause} on {node}"), find).await
 }
 

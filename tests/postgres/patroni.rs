@@ -117,7 +117,7 @@ async fn until_cause(lab: &mut Harness, node: &str, cause: &str) -> Diagnosis {
     let find = |model: Model| {
         let findings = model.findings_of(model.node(&name(node))?);
         let mut diagnoses = findings.iter().map(|finding| model.diagnose(finding));
-        diagnoses.find(|diagnosis| diagnosis.cause == cause)
+        diagnoses.find(|diagnosis| diagnosis.cause.word() == cause)
     };
     lab.until(&format!("the cause {cause} on {node}"), find).await
 }

@@ -60,7 +60,7 @@ async fn until_finding(walk: &mut Walk, symptom: Symptom, cause: &str) {
         let nodes = lab.status().nodes;
         let mut findings = nodes.iter().flat_map(|node| node.problems.iter().chain(&node.warnings));
         findings
-            .any(|finding| finding.state == symptom.word() && finding.cause == cause)
+            .any(|finding| finding.state == symptom.word() && finding.cause.word() == cause)
             .then_some(())
     };
     walk.harness.until_lab(cause, is_listed).await;

@@ -400,7 +400,9 @@ async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
     until_status(&mut harness, "unreserved").await;
     let warnings = harness.model().node_statuses().swap_remove(0).warnings;
     assert!(
-        warnings.iter().any(|warning| warning.cause == "slot-beyond-limit"),
+        warnings
+            .iter()
+            .any(|warning| warning.cause.word() == "slot-beyond-limit"),
         "{warnings:?}"
     );
     harness.command("start s1").await;

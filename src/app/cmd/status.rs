@@ -53,7 +53,7 @@ fn format_finding(finding: &Diagnosis) -> String {
         ("why", vec![finding.explanation.clone()]),
         ("fix", commands(&finding.fix)),
         ("inspect", commands(&finding.inspect)),
-        ("in the lab", finding.lab_commands().cloned().collect()),
+        ("in the lab", finding.lab_commands().map(ToString::to_string).collect()),
     ];
 
     let mut text = format!("{}\n", finding.summary);

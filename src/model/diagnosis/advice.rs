@@ -10,7 +10,7 @@
 use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::command::{
     Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RejoinMethod, RestoreCommand,
-    RuleCommand, SubscriptionCommand,
+    RuleCommand, ShellLine, SubscriptionCommand,
 };
 use crate::cluster::failover::carried_rule;
 use crate::cluster::nodes::sample::Role;
@@ -61,10 +61,8 @@ impl Model<'_> {
         let mut commands = Vec::new();
         for finding in &findings {
             let diagnosis = self.diagnose(finding);
-            for text in diagnosis.lab_alternative.iter().chain(&diagnosis.lab_command) {
-                if let Ok(command) = text.parse()
-                    && !commands.contains(&command)
-                {
+            for command in diagnosis.lab_alternative.into_iter().chain(diagnosis.lab_command) {
+                if !commands.contains(&command) {
                     commands.push(command);
                 }
             }
@@ -101,10 +99,10 @@ impl Model<'_> {
 
     /// Replaces the lab command that a finding's cause has named with the one to run now.
     pub(super) fn choose_lab_commands(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        let in_words = |command: Command| command.for_group(self.group_name.as_ref()).to_string();
+        let group = self.group_name.as_ref();
         if let Some(step) = self.replacement_of_primary(finding) {
             diagnosis.explanation.extend(step.warning);
-            diagnosis.lab_alternative = Some(in_words(step.command));
+            diagnosis.lab_alternative = Some(step.command.for_group(group));
         }
         if self.is_automatic_failover_due()
             && finding.node.has_failed()
@@ -113,11 +111,11 @@ impl Model<'_> {
             diagnosis.explanation += &format!(" Once it responds, the failover may lose acknowledged writes: {why}.");
         }
 
-        let named: Option<Command> = diagnosis.lab_command.take().and_then(|text| text.parse().ok());
+        let named = diagnosis.lab_command.take();
         let fix = named.map(Step::new).or_else(|| self.fix_from_cluster(finding));
         if let Some(step) = fix.and_then(|fix| self.first_valid_step(fix)) {
             diagnosis.explanation.extend(step.warning);
-            diagnosis.lab_command = Some(in_words(step.command));
+            diagnosis.lab_command = Some(step.command.for_group(group));
         }
     }
 
@@ -244,17 +242,13 @@ impl Model<'_> {
         }
 
         if let Some(id) = self.foreign_archive_timeline() {
-            return set_aside_step(primary, &format!("{id:08X}*"));
+            return Some(set_aside_step(primary, &format!("{id:08X}*")));
         }
         if finding.symptom == Symptom::NotArchiving {
             // Two standbys that are promoted from one timeline can write different files with the same name.
             let file = primary.archiver()?.failing_file.as_ref()?;
             let has_clash = self.timelines.len() > 2 && has_found_different_file(finding);
-            return if has_clash {
-                set_aside_step(primary, &shell_quote_if_needed(file))
-            } else {
-                None
-            };
+            return has_clash.then(|| set_aside_step(primary, &shell_quote_if_needed(file)));
         }
 
         let has_gap = matches!(
@@ -351,17 +345,14 @@ fn has_found_different_file(finding: &Finding) -> bool {
 }
 
 /// Moves another primary's files out of the archive. The reload makes the archiver try again at once.
-fn set_aside_step(primary: &Node, files: &str) -> Option<Step> {
-    let text = format!(
-        "shell {} mv \"$ARCHIVE\"/{files} \"$(mktemp -d ~/old.XXXXXX)\" && pg_ctl reload",
-        primary.name
-    );
+fn set_aside_step(primary: &Node, files: &str) -> Step {
+    let script = format!("mv \"$ARCHIVE\"/{files} \"$(mktemp -d ~/old.XXXXXX)\" && pg_ctl reload");
     let warning = " The lab command moves the other primary's files out of the archive, so a restore can no longer \
                    recover the writes that only that server had.";
-    Some(Step {
-        command: text.parse().ok()?,
+    Step {
+        command: ShellLine::new(&primary.name, script).into(),
         warning: Some(warning.to_owned()),
-    })
+    }
 }
 
 /// The more drastic step for when this command has failed.

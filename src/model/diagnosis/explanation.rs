@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{Command, MemberCommand, PowerAction, ShellLine};
 use crate::cluster::log::known_errors::standby_fixes::{REWIND, START_AS_STANDBY};
 use crate::cluster::log::known_errors::{KnownError, Remedy, START_SERVER};
@@ -15,20 +16,14 @@ use crate::diagnosis::waits::explain_wait;
 use crate::vocabulary::text::{count_with_noun, joined};
 use crate::{Model, Node, NodeName};
 
-/// The `cause` of a finding that nothing explains.
-pub(super) const UNKNOWN: &str = "unknown";
-/// The `cause` of a problem whose error isn't in the table.
-pub(super) const OTHER_ERROR: &str = "other-error";
-
 /// One finding in words.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Diagnosis {
     /// The word of its `Symptom`.
     pub state: String,
     /// The symptom in a sentence.
     pub summary: String,
-    /// The name of a known error or of a cause that the lab has seen; else "other-error" or "unknown".
-    pub cause: String,
+    pub cause: CauseName,
     /// The SQLSTATE of the error in `evidence`, if the log has it.
     pub sqlstate: Option<String>,
     /// What the server has logged in its current run, has answered, or shows in its views.
@@ -39,10 +34,10 @@ pub struct Diagnosis {
     /// The real commands that show the evidence. There is always at least one.
     pub inspect: Vec<ShellLine>,
     /// The lab's own command that fixes it.
-    pub lab_command: Option<String>,
+    pub lab_command: Option<Command>,
     /// The lab command that replaces a failed primary instead of repairing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lab_alternative: Option<String>,
+    pub lab_alternative: Option<Command>,
     /// What kind of step `fix` is.
     #[serde(skip)]
     pub remedy: Remedy,
@@ -72,14 +67,14 @@ impl Diagnosis {
     }
 
     /// The lab commands to choose from.
-    pub fn lab_commands(&self) -> impl Iterator<Item = &String> {
+    pub fn lab_commands(&self) -> impl Iterator<Item = &Command> {
         self.lab_command.iter().chain(&self.lab_alternative)
     }
 
     /// Sets the lab command, and leaves the real commands as they are.
     pub(super) fn in_the_lab(self, command: Option<impl Into<Command>>) -> Self {
         Self {
-            lab_command: command.map(|command| command.into().to_string()),
+            lab_command: command.map(Into::into),
             ..self
         }
     }
@@ -102,16 +97,16 @@ impl Diagnosis {
         let command = command.into();
         Self {
             fix: command.by_hand(model).map(|by_hand| by_hand.lines).unwrap_or_default(),
-            lab_command: Some(command.to_string()),
+            lab_command: Some(command),
             ..self
         }
     }
 }
 
 /// A diagnosis with only a cause and its explanation.
-pub(crate) fn explained(cause: &str, explanation: impl Into<String>) -> Diagnosis {
+pub(crate) fn explained(cause: CauseName, explanation: impl Into<String>) -> Diagnosis {
     Diagnosis {
-        cause: cause.to_owned(),
+        cause,
         explanation: explanation.into(),
         ..Diagnosis::default()
     }
@@ -221,27 +216,30 @@ impl Model<'_> {
             Cause::Wait(wait) => explain_wait(name, wait),
             Cause::PublisherWait(wait) => explain_wait(finding.peer.unwrap_or(name), wait),
             Cause::Lock(lock) => commits::explain_lock(name, lock),
-            Cause::Command(command) => explained("command", format!("`{command}` is in progress.")),
+            Cause::Command(command) => explained(CauseName::Command, format!("`{command}` is in progress.")),
             Cause::LinkFault if finding.symptom == Symptom::NoWrites => {
                 let text = format!("The link between the clients and {name} has a fault.");
-                explained("link-fault", text).fixed_by(self, Command::HEAL)
+                explained(CauseName::LinkFault, text).fixed_by(self, Command::HEAL)
             }
-            Cause::LinkFault => explained("link-fault", format!("The link between {name} and {peer} has a fault."))
-                .quoting(connection_error)
-                .fixed_by(self, Command::HEAL),
+            Cause::LinkFault => explained(
+                CauseName::LinkFault,
+                format!("The link between {name} and {peer} has a fault."),
+            )
+            .quoting(connection_error)
+            .fixed_by(self, Command::HEAL),
             Cause::PeerUnavailable => self.explain_unavailable_peer(finding, peer).quoting(connection_error),
             Cause::ShutDown(request) => Diagnosis {
                 evidence: vec![format!("LOG: received {} shutdown request", request.mode)],
-                ..self.explain_stop(finding, "shut-down", "It was asked to shut down.")
+                ..self.explain_stop(finding, CauseName::ShutDown, "It was asked to shut down.")
             },
             Cause::Killed => self.explain_stop(
                 finding,
-                "killed",
+                CauseName::Killed,
                 "It was killed with SIGKILL, so it couldn't log anything.",
             ),
             Cause::Gone => self.explain_removed_container(name),
             Cause::Frozen => explained(
-                "frozen",
+                CauseName::Frozen,
                 "Its processes are stopped, but its connections are still open.",
             )
             .fixed_by(self, PowerAction::Thaw.command_for(name.clone())),
@@ -272,11 +270,11 @@ impl Model<'_> {
             format!("After `remove {name}`, `add {name}` creates a new standby.")
         };
         let text = format!("Its container was removed, and its data with it. {next_step}");
-        explained("container-removed", text).in_the_lab(Some(MemberCommand::Remove(name.clone())))
+        explained(CauseName::ContainerRemoved, text).in_the_lab(Some(MemberCommand::Remove(name.clone())))
     }
 
     /// Explains a server that ends or has ended without an error. A former primary must not simply be started.
-    fn explain_stop(self, finding: &Finding, cause: &str, how: &str) -> Diagnosis {
+    fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Diagnosis {
         let node = finding.node;
         let name = &node.name;
         match &self.primary {
@@ -302,26 +300,28 @@ impl Model<'_> {
         let node = finding.node;
         match (finding.subject, finding.symptom) {
             (Subject::Subscription(_), _) => subscriptions::explain_unknown_cause(finding.symptom),
-            (_, Symptom::Empty) => explained("empty", "It has no data yet, or was never started."),
-            (_, Symptom::Starting) => explained("starting", "It isn't accepting connections yet."),
+            (_, Symptom::Empty) => explained(CauseName::Empty, "It has no data yet, or was never started."),
+            (_, Symptom::Starting) => explained(CauseName::Starting, "It isn't accepting connections yet."),
             (_, Symptom::Stopping) => explained(
-                UNKNOWN,
+                CauseName::Unknown,
                 "A shutdown waits for its last checkpoint, for each connected standby and subscriber, and for the archiver. The \
                  lab can't see which of them is slow.",
             ),
-            (_, Symptom::Down) => self.explain_stop(finding, UNKNOWN, "The log of its last run doesn't say why."),
+            (_, Symptom::Down) => {
+                self.explain_stop(finding, CauseName::Unknown, "The log of its last run doesn't say why.")
+            }
             (_, Symptom::NotReplaying) => explained(
-                UNKNOWN,
+                CauseName::Unknown,
                 "It has received WAL, but its replay position isn't advancing. Neither its log nor its startup \
                  process's wait event says why.",
             ),
             (_, Symptom::NotArchiving) => archive::explain_unknown_cause(node),
             (_, Symptom::CommitsWait) => explained(
-                UNKNOWN,
+                CauseName::Unknown,
                 "Writes from the lab's clients are hanging, but they aren't waiting for a standby or a lock.",
             ),
             (_, Symptom::Behind) => self.explain_lag(node),
-            _ => explained(UNKNOWN, "The log of its current run doesn't say why."),
+            _ => explained(CauseName::Unknown, "The log of its current run doesn't say why."),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Reports each finding in the journal once it has lasted a moment, again when its cause changes, and when it is over.
 //! What happens at one moment, such as an exit, a promotion or a lost connection, is an event that its subject logs.
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{OngoingSymptom, Symptom};
-use crate::diagnosis::explanation::OTHER_ERROR;
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding, Subject};
 use crate::{Model, ModelMut, Node, Stamp};
 
@@ -214,7 +214,7 @@ fn identity_of(model: Model, finding: &Finding) -> String {
     } else if finding.symptom == Symptom::ForeignSender {
         diagnosis.explanation
     } else {
-        diagnosis.cause
+        diagnosis.cause.to_string()
     }
 }
 
@@ -236,7 +236,7 @@ fn describe(model: Model, finding: &Finding) -> String {
         return format!("{summary}. {}", explanation.trim_end_matches('.'));
     };
 
-    if diagnosis.cause == OTHER_ERROR {
+    if diagnosis.cause == CauseName::OtherError {
         format!("{summary}. PostgreSQL: \"{quote}\"")
     } else {
         format!("{summary}. {explanation} PostgreSQL: \"{quote}\". `why {name}` shows the next step")

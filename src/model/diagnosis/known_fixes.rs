@@ -1,12 +1,15 @@
 //! Fills in a row of the table of known errors: its explanation and its commands, with the names of this cluster.
 
 use crate::cluster::archive::segment::Segment;
-use crate::cluster::command::ShellLine;
-use crate::cluster::log::known_errors::{self, ABANDONED_TIMELINE, KnownError, REPLICATION_ROLE, Remedy, Shell};
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::{Command, MemberCommand, NodeCommand, ShellLine};
+use crate::cluster::log::known_errors::{
+    self, ABANDONED_TIMELINE, KnownError, LabFix, REPLICATION_ROLE, Remedy, Shell,
+};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
 use crate::cluster::nodes::sample::SlotRow;
-use crate::diagnosis::explanation::{Diagnosis, OTHER_ERROR, explained};
+use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::format_elapsed;
 use crate::vocabulary::terms::WalStatus;
@@ -23,7 +26,9 @@ impl<'a> Model<'a> {
             Some((known, values)) if is_restore => {
                 self.explain_known(finding, known.in_a_restore.unwrap_or(known), values)
             }
-            Some((known, _)) if known.name == "wal-removed" && self.archived_segment_needed_by(node).is_some() => {
+            Some((known, _))
+                if known.name == CauseName::WalRemoved && self.archived_segment_needed_by(node).is_some() =>
+            {
                 return self.explain_wal_in_archive(node, error);
             }
             Some((known, values))
@@ -32,7 +37,7 @@ impl<'a> Model<'a> {
                 self.explain_known(finding, &ABANDONED_TIMELINE, values)
             }
             Some((known, values)) => self.explain_known(finding, known, values),
-            None => explained(OTHER_ERROR, "The lab has no explanation for this error."),
+            None => explained(CauseName::OtherError, "The lab has no explanation for this error."),
         };
         diagnosis
             .quoting(Some(error))
@@ -73,7 +78,7 @@ impl<'a> Model<'a> {
         let diagnosis = match known_errors::find_client_error(why) {
             Some(known) => self.explain_known(finding, known, Values::new()),
             None => explained(
-                OTHER_ERROR,
+                CauseName::OtherError,
                 "Its server is running, and the lab has no explanation for this error.",
             ),
         };
@@ -92,7 +97,7 @@ impl<'a> Model<'a> {
         let in_words = |name: &str| value_of(name).or(Some("the other server"));
         let mut commands = self.fill_commands(finding, known.commands, &values);
         // No other standby is set to use that slot, so the lab can't tell whose connection has it.
-        if known.name == "slot-active" && values.get("slot") == values.get("own_slot") {
+        if known.name == CauseName::SlotActive && values.get("slot") == values.get("own_slot") {
             commands.clear();
         }
         let (fix, inspect) = if known.remedy == Remedy::Inspect {
@@ -108,13 +113,29 @@ impl<'a> Model<'a> {
             return explained(known.name, explanation);
         }
 
+        // Patroni includes this file, and doesn't write it, so editing it doesn't fight Patroni.
+        let is_in_base_file = value_of("file").is_some_and(|path| path.ends_with("/postgresql.base.conf"));
+        let remedy = if is_in_base_file { Remedy::Other } else { known.remedy };
         Diagnosis {
             fix,
             inspect,
-            remedy: known.remedy,
-            lab_command: known.lab_command.and_then(|command| pattern::fill(command, value_of)),
+            remedy,
+            lab_command: known.lab_command.and_then(|fix| self.command_for_fix(finding, fix)),
             ..explained(known.name, explanation)
         }
+    }
+
+    fn command_for_fix(self, finding: &Finding, fix: LabFix) -> Option<Command> {
+        let node = finding.node.name.clone();
+        Some(match fix {
+            LabFix::Follow => Command::Member(MemberCommand::Follow {
+                standby: node,
+                upstream: self.source_of_changes(finding)?,
+            }),
+            LabFix::Rejoin => rejoin(&node).into(),
+            LabFix::Raise => NodeCommand::Raise(node).into(),
+            LabFix::Reset => Command::RESET,
+        })
     }
 
     /// The node from which a node should get its changes. If a standby's settings lead to no running node of its group,

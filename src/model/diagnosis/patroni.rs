@@ -1,7 +1,8 @@
 //! What is wrong with a node's Patroni, and why.
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::patroni::repair_command;
-use crate::cluster::command::{Command, PatroniCommand, ShellLine};
+use crate::cluster::command::{Command, PatroniCommand, PowerAction, ShellLine};
 use crate::cluster::patroni::{ExitReason, Member, Patroni, SCOPE, Service, SynchronousMode};
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, explained};
@@ -96,7 +97,7 @@ impl<'a> Model<'a> {
             inspecting(
                 name,
                 "tail -n 5 ~/patroni.log; grep -A 2 ^restapi: ~/patroni.yml | grep -v password",
-                explained("unknown", text),
+                explained(CauseName::Unknown, text),
             )
         } else if finding.symptom == Symptom::NoLeader {
             self.explain_vacancy(patroni, name)
@@ -108,8 +109,8 @@ impl<'a> Model<'a> {
             );
             let service = Service::Patroni(name.clone());
             Diagnosis {
-                lab_command: repair_command(patroni, &service).map(|command| command.to_string()),
-                ..explained("patroni-stopped", text)
+                lab_command: repair_command(patroni, &service),
+                ..explained(CauseName::PatroniStopped, text)
             }
         }
     }
@@ -121,17 +122,20 @@ impl<'a> Model<'a> {
                 "etcd has no quorum, with {running} of {} members running.",
                 patroni.etcd.len()
             );
-            ("etcd-no-quorum", text)
+            (CauseName::EtcdNoQuorum, text)
         } else if self
             .shared
             .links
             .has_fault(&name.clone().into(), &patroni.etcd_name.clone().into())
         {
-            ("link-fault", format!("The link between {name} and etcd has a fault."))
+            (
+                CauseName::LinkFault,
+                format!("The link between {name} and etcd has a fault."),
+            )
         } else {
             let text = "etcd has a quorum, and the lab knows of no fault on the link. Compare the addresses.";
             let addresses = "grep hosts: ~/patroni.yml; echo $ETCDCTL_ENDPOINTS";
-            return inspecting(name, addresses, explained("unknown", text));
+            return inspecting(name, addresses, explained(CauseName::Unknown, text));
         };
 
         let consequence = if patroni.keys.config.has_failsafe_mode {
@@ -148,35 +152,38 @@ impl<'a> Model<'a> {
         if keys.config.is_paused {
             let text = "The cluster is paused, so Patroni won't promote a standby. Once it is resumed, one may be \
                         promoted at once: first check that no other node has more WAL.";
-            return explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume);
+            return explained(CauseName::PatroniPaused, text).fixed_by(self, PatroniCommand::Resume);
         }
 
         let has_logged = |part| patroni.member(name).is_some_and(|member| member.has_logged(part));
         if has_logged("Watchdog device is not usable") {
             let text =
                 format!("{name} requires a watchdog but can't use it. Correct its patroni.yml, and restart Patroni.");
-            return explained("patroni-watchdog", text);
+            return explained(CauseName::PatroniWatchdog, text);
         }
 
         let (cause, why) = if has_logged("not allowed to promote") {
-            ("patroni-nofailover", "has the nofailover tag in its patroni.yml")
+            (
+                CauseName::PatroniNofailover,
+                "has the nofailover tag in its patroni.yml",
+            )
         } else if has_logged("exceeds maximum replication lag") {
             (
-                "patroni-lag",
+                CauseName::PatroniLag,
                 "is more than maximum_lag_on_failover behind the leader's last known position",
             )
         } else if keys.config.is_synchronous() && !keys.sync_standbys.contains(name) {
             (
-                "patroni-not-synchronous",
+                CauseName::PatroniNotSynchronous,
                 "was not a synchronous standby, so it may be missing acknowledged writes",
             )
         } else if keys.config.synchronous_mode == SynchronousMode::Quorum && stopped_standby(patroni).is_some() {
             (
-                "patroni-no-quorum",
+                CauseName::PatroniNoQuorum,
                 "can't reach enough synchronous standbys to be sure that it has every acknowledged write",
             )
         } else {
-            return explained("unknown", format!("{name} isn't taking the leader key."));
+            return explained(CauseName::Unknown, format!("{name} isn't taking the leader key."));
         };
 
         let mut text = format!("{name} {why}.");
@@ -188,7 +195,7 @@ impl<'a> Model<'a> {
         text += &self.advise_on_manual_failover(patroni).unwrap_or_default();
 
         Diagnosis {
-            lab_command: stopped.map(|(_, command)| command.to_string()),
+            lab_command: stopped.map(|(_, command)| command),
             ..inspecting(name, "patronictl list", explained(cause, text))
         }
     }
@@ -249,7 +256,7 @@ fn explain_missing_data(member: &Member) -> Diagnosis {
                     with postgresql.authentication.replication from its patroni.yml.";
         return Diagnosis {
             evidence: vec![error.to_owned()],
-            ..inspecting(name, SHOW_LOG, explained("patroni-copy-fails", text))
+            ..inspecting(name, SHOW_LOG, explained(CauseName::PatroniCopyFails, text))
         };
     }
 
@@ -258,14 +265,14 @@ fn explain_missing_data(member: &Member) -> Diagnosis {
                 the data is gone for good, stop each Patroni and run `patronictl remove`: the next start then creates \
                 a new, empty cluster.";
     let show = format!("ls $PGDATA; etcdctl get /service/{SCOPE}/initialize");
-    inspecting(name, &show, explained("patroni-no-data", text))
+    inspecting(name, &show, explained(CauseName::PatroniNoData, text))
 }
 
 /// Explains why a Patroni has ended on its own, and how to start it again.
 fn explain_exit(name: &NodeName, reason: &ExitReason) -> Diagnosis {
     let diagnosis = match reason {
         ExitReason::Watchdog { timeout_s } => explained(
-            "patroni-watchdog-fired",
+            CauseName::PatroniWatchdogFired,
             format!("Its watchdog got no keepalive from Patroni for {timeout_s} s, and has killed the whole node."),
         ),
         ExitReason::Error(lines) => Diagnosis {
@@ -274,7 +281,7 @@ fn explain_exit(name: &NodeName, reason: &ExitReason) -> Diagnosis {
         },
     };
     Diagnosis {
-        lab_command: Some(format!("start {name}")),
+        lab_command: Some(PowerAction::Start.command_for(name.clone())),
         ..diagnosis
     }
 }
@@ -290,13 +297,13 @@ fn explain_error(name: &NodeName, error: &str) -> Diagnosis {
             inspecting(
                 name,
                 "sed 's/password.*/password …/' ~/patroni.yml | cat -n",
-                explained("patroni-config", text),
+                explained(CauseName::PatroniConfig, text),
             )
         }
         None => inspecting(
             name,
             SHOW_LOG,
-            explained("patroni-failed", "Patroni has exited with this error."),
+            explained(CauseName::PatroniFailed, "Patroni has exited with this error."),
         ),
     }
 }
@@ -316,7 +323,7 @@ fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
     inspecting(
         name,
         "grep -n scope: ~/patroni.yml",
-        explained("patroni-other-scope", text),
+        explained(CauseName::PatroniOtherScope, text),
     )
 }
 
@@ -326,6 +333,6 @@ fn explain_other_cluster(name: &NodeName) -> Diagnosis {
                 start Patroni: both steps are needed.";
     Diagnosis {
         fix: vec![ShellLine::new(name, "mv $PGDATA $(mktemp -d ~/old.XXXXXX)")],
-        ..explained("patroni-other-cluster", text)
+        ..explained(CauseName::PatroniOtherCluster, text)
     }
 }

@@ -1,5 +1,6 @@
 //! Adapts a diagnosis to Patroni: what that has logged, what it will do, and the next steps that don't fight it.
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{PatroniCommand, ShellLine};
 use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, START_SERVER};
 use crate::cluster::patroni::{DynamicConfig, SCOPE};
@@ -22,9 +23,11 @@ impl Model<'_> {
             diagnosis.evidence.extend(quotes);
         }
 
+        let needs_patroni = diagnosis.remedy == Remedy::Rebuild
+            || diagnosis.cause == CauseName::PatroniPaused
+            || diagnosis.fix.iter().any(|line| line.script == RESTART_SERVER);
         replace_fixes(finding, &patroni.keys.config, diagnosis);
-        let needs_patroni = |line: &ShellLine| line.script.contains("patronictl");
-        if member.status.is_none() && diagnosis.fix.iter().any(needs_patroni) {
+        if member.status.is_none() && needs_patroni {
             diagnosis.fix.clear();
         }
 
@@ -72,7 +75,10 @@ impl Model<'_> {
 /// Replaces the commands that would fight Patroni.
 fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diagnosis) {
     let name = &finding.node.name;
-    if ["password-changed", "wrong-password", "no-password"].contains(&diagnosis.cause.as_str()) {
+    if matches!(
+        diagnosis.cause,
+        CauseName::PasswordChanged | CauseName::WrongPassword | CauseName::NoPassword
+    ) {
         diagnosis.explanation = format!(
             "The leader doesn't accept {name}'s replication password. Patroni overwrites the password file with \
              postgresql.authentication.replication from ~/patroni.yml, so correct it there, and reload Patroni."
@@ -82,16 +88,9 @@ fn replace_fixes(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Diag
         return;
     }
 
-    // Patroni includes this file, and doesn't write it.
-    let edits_base_file = diagnosis
-        .fix
-        .iter()
-        .chain(&diagnosis.inspect)
-        .any(|line| line.script.contains("/postgresql.base.conf"));
     match diagnosis.remedy {
         // Without a fix, there is no node to copy.
         Remedy::Rebuild if diagnosis.fix.is_empty() => {}
-        Remedy::ChangeSetting if edits_base_file => {}
         Remedy::Rebuild => replace_rebuild(finding, config, diagnosis),
         Remedy::Repoint => diagnosis.fix.clear(),
         Remedy::ChangeSetting => {
@@ -128,7 +127,7 @@ fn replace_rebuild(finding: &Finding, config: &DynamicConfig, diagnosis: &mut Di
         };
     }
 
-    if diagnosis.cause == "wal-removed" {
+    if diagnosis.cause == CauseName::WalRemoved {
         diagnosis.explanation +=
             " Patroni drops the slot of a member that has been away for longer than member_slots_ttl.";
     }

@@ -12,7 +12,7 @@ use crate::{Lab, LabStage, Model, Node, NodeName};
 const NOTABLE_LAG_BYTES: u64 = 1024 * 1024;
 
 /// The state of the whole lab: `replab status --json`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// Whether the lab has started and all nodes are healthy, apart from empty ones. Warnings don't change it.
     pub healthy: bool,
@@ -23,7 +23,7 @@ pub struct ClusterStatus {
 }
 
 /// The state of one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub name: NodeName,
     /// "primary", "standby" or "restored copy" at its last sample; None if it has never answered.

@@ -1,6 +1,7 @@
 //! Explains a symptom by what a process is waiting for.
 
 use crate::NodeName;
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::ShellLine;
 use crate::cluster::nodes::inspection::{Session, Wait, WaitKind};
 use crate::diagnosis::explanation::{Diagnosis, explained};
@@ -8,22 +9,22 @@ use crate::diagnosis::explanation::{Diagnosis, explained};
 /// Explains the wait of a process on this node.
 pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
     let (cause, text) = match wait.kind {
-        _ if wait.is_recovery_conflict() => ("recovery-conflict", describe_conflict(wait)),
-        WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin => ("lock", describe_lock(node, wait)),
+        _ if wait.is_recovery_conflict() => (CauseName::RecoveryConflict, describe_conflict(wait)),
+        WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin => (CauseName::Lock, describe_lock(node, wait)),
         WaitKind::ApplyDelay => (
-            "apply-delay",
+            CauseName::ApplyDelay,
             "It starts its WAL receiver only when it has replayed the WAL that it has, and recovery_min_apply_delay holds that \
              back. Until then it receives nothing."
                 .to_owned(),
         ),
         WaitKind::RestoreCommand => (
-            "restore-command-hangs",
+            CauseName::RestoreCommandHangs,
             "Its restore_command is hanging, and has no timeout. A standby tries that command before it streams. Find \
              out what the command is waiting for."
                 .to_owned(),
         ),
         WaitKind::ArchiveCommand => (
-            "archive-command-hangs",
+            CauseName::ArchiveCommandHangs,
             format!(
                 "Its archive_command is slow or hanging. It has no timeout, so nothing is logged while it runs. {node} \
                  keeps all later segments, and a shutdown would wait too. Find out what the command is waiting for. A \
@@ -31,16 +32,16 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
             ),
         ),
         WaitKind::Connect => (
-            "connection-hangs",
+            CauseName::ConnectionHangs,
             "Its connection attempt is getting no response. The address may be wrong, or a firewall may be dropping \
              the packets.".to_owned(),
         ),
         WaitKind::SynchronousStandby => (
-            "synchronous-rule",
+            CauseName::SynchronousRule,
             format!("Its commit is waiting for confirmation from one of {node}'s synchronous standbys."),
         ),
         WaitKind::StandbySlots => (
-            "standby-slots",
+            CauseName::StandbySlots,
             format!(
                 "{node} sends a change to subscribers only after each standby in synchronized_standby_slots has it. One of those \
                  slots doesn't exist on {node}, or its standby isn't streaming. Name the right slots, or start that standby. With \
@@ -48,13 +49,13 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
             ),
         ),
         WaitKind::Checkpoint => (
-            "backup-waits-for-checkpoint",
+            CauseName::BackupWaitsForCheckpoint,
             "A base backup begins with a checkpoint, which by default is spread over minutes. pg_basebackup --checkpoint=fast \
              doesn't wait, and CHECKPOINT speeds up the one that is running."
                 .to_owned(),
         ),
         WaitKind::BackupArchive => (
-            "backup-waits-for-archiver",
+            CauseName::BackupWaitsForArchiver,
             format!(
                 "A base backup ends only when its last segment is archived, and {node} hasn't archived that yet. \
                  Without that WAL the backup can't be restored. A standby can't finish a segment itself, so if you \

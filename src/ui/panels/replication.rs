@@ -238,6 +238,7 @@ fn advice_for_slot(model: Model, slot: &Slot) -> Option<String> {
     model
         .diagnose(finding)
         .lab_command
+        .map(|command| command.to_string())
         .or_else(|| Some(format!("why {}", slot.on)))
 }
 

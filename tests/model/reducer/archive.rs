@@ -391,7 +391,7 @@ fn newer_timeline_than_the_primarys_is_a_problem() {
     lab.list_store(with_backup(listing(&[(1, 3, 7), (2, 5, 6)], &[5 * MB + 99]), "a", 1, 3));
     lab.settle();
     assert!(lab.has(finding("p", Symptom::CannotRestore), Tone::Bad));
-    assert_eq!(lab.model.status().nodes[0].problems[0].cause, "foreign-timeline");
+    assert_eq!(lab.model.status().nodes[0].problems[0].cause.word(), "foreign-timeline");
 
     assert_eq!(
         lab.archive_reach(),

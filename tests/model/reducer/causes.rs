@@ -57,7 +57,10 @@ impl Lab {
     }
 
     fn causes(&self, node: &str) -> Vec<String> {
-        self.problems(node).into_iter().map(|problem| problem.cause).collect()
+        self.problems(node)
+            .into_iter()
+            .map(|problem| problem.cause.to_string())
+            .collect()
     }
 }
 
@@ -96,7 +99,7 @@ fn unknown_error_is_quoted_with_its_detail() {
 
     assert_eq!(lab.last_kind(), finding("s1", Symptom::NotConnected));
     let problem = &lab.problems("s1")[0];
-    assert_eq!(problem.cause, "other-error");
+    assert_eq!(problem.cause.word(), "other-error");
     assert_eq!(problem.evidence, ["FATAL: the moon is full", "DETAIL: It rose at six."]);
     assert_snapshot!(journals());
 }

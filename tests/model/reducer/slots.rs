@@ -122,7 +122,7 @@ fn orphaned_slot_is_dropped_not_rejoined() {
             .unwrap()
             .warnings
             .into_iter()
-            .find(|found| found.cause == "slot-lost");
+            .find(|found| found.cause.word() == "slot-lost");
         let drops = lost
             .unwrap()
             .fix

@@ -623,7 +623,7 @@ async fn cause_is_found_whatever_the_format_of_the_log(mut harness: Harness) {
         let diagnosis = harness
             .until_lab(value, |lab| problems(lab, "s1").into_iter().find(is_about_slot))
             .await;
-        assert_eq!(diagnosis.cause, "slot-missing", "{setting} = {value}");
+        assert_eq!(diagnosis.cause.word(), "slot-missing", "{setting} = {value}");
         super::steps::type_in(&mut harness, &diagnosis.fix).await;
         until_healthy(&mut harness, "s1").await;
     }

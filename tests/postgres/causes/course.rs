@@ -151,7 +151,7 @@ fn all_findings(lab: &Lab) -> Vec<Finding> {
         findings.extend(node.findings().map(|found| Finding {
             node: node.name.to_string(),
             state: found.state.clone(),
-            cause: found.cause.clone(),
+            cause: found.cause.to_string(),
         }));
     }
     findings

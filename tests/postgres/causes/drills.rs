@@ -119,7 +119,7 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
         let is_found = nodes
             .iter()
             .flat_map(NodeStatus::findings)
-            .any(|found| found.cause == variant);
+            .any(|found| found.cause.word() == variant);
         (is_found && lab.shared.now >= untouched_until).then_some(())
     };
     harness.until_lab("the cause", has_cause).await;

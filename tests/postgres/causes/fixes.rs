@@ -12,7 +12,7 @@ use super::{findings, until_cause};
 use crate::support::harness::{Harness, name};
 
 async fn until_fix(harness: &mut Harness, node: &str, cause: &str) -> Diagnosis {
-    let has_fix = |found: &Diagnosis| found.cause == cause && !found.fix.is_empty();
+    let has_fix = |found: &Diagnosis| found.cause.word() == cause && !found.fix.is_empty();
     let find = |lab: &Lab| findings(lab, node).into_iter().find(has_fix);
     harness.until_lab(&format!("a fix for {cause} on {node}"), find).await
 }
@@ -89,7 +89,7 @@ async fn stopped_primary_is_not_started_beside_another(mut harness: Harness) {
     abandon_a_failover(&mut harness).await;
     let diagnosis = until_cause(&mut harness, "s1", "shut-down").await;
     assert_eq!(diagnosis.fix, []);
-    assert_eq!(diagnosis.lab_command.as_deref(), Some("stop p"));
+    assert_eq!(diagnosis.lab_command, Some("stop p".parse().unwrap()));
     harness.close().await;
 }
 

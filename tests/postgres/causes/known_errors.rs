@@ -108,7 +108,7 @@ fn fail_on(node: &str, setup: &str, statement: &str) -> Vec<Step> {
 
 /// Adds the safeguards that this fault allows, if it has a fix.
 fn in_a_guarded_lab(cause: &str, fault: Vec<Step>) -> Vec<Step> {
-    let row = KNOWN_ERRORS.iter().find(|row| row.name == cause).unwrap();
+    let row = KNOWN_ERRORS.iter().find(|row| row.name.word() == cause).unwrap();
     if row.remedy == Remedy::Inspect && row.in_a_restore.is_none() {
         fault
     } else if ["wal-removed", "timeline-ahead", "invalid-record"].contains(&cause) {
@@ -157,7 +157,7 @@ macro_rules! cases {
 
 #[lab_test]
 fn every_row_is_provoked() {
-    let rows: BTreeSet<&str> = KNOWN_ERRORS.iter().map(|row| row.name).collect();
+    let rows: BTreeSet<&str> = KNOWN_ERRORS.iter().map(|row| row.name.word()).collect();
     assert_eq!(rows.len(), KNOWN_ERRORS.len(), "names are unique");
     let provoked = PROVOKED.iter().copied().chain(["slot-idle-timeout"]);
     assert_eq!(rows, provoked.collect());

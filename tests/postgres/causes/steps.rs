@@ -95,7 +95,9 @@ pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps:
 
     // A diverged standby has an event of its own in the journal.
     let is_in_journal = |lab: &Lab| {
-        let found = findings(lab, node).into_iter().find(|found| found.cause == cause)?;
+        let found = findings(lab, node)
+            .into_iter()
+            .find(|found| found.cause.word() == cause)?;
         let kind = finding(node, found.state.parse().unwrap());
         let has_event = found.state == "diverged" && lab.mentions(&format!("`rejoin {node}`"));
         // An explanation may have numbers that change.

@@ -213,7 +213,7 @@ async fn causes_until(harness: &mut Harness, node: &str, query: &str) -> BTreeSe
             .until_true("the next check", |model| model.shared.now >= next)
             .await;
         let found = findings(&harness.session.lab, node);
-        seen.insert(found.into_iter().map(|found| found.cause).collect());
+        seen.insert(found.into_iter().map(|found| found.cause.to_string()).collect());
     }
     seen
 }
@@ -567,7 +567,7 @@ async fn commit_that_holds_a_lock_is_not_offered_for_rollback(mut harness: Harne
     play(&mut harness, provoke).await;
 
     let found = findings(&harness.session.lab, "p");
-    assert!(found.iter().all(|found| found.cause != "lock"), "{found:#?}");
+    assert!(found.iter().all(|found| found.cause.word() != "lock"), "{found:#?}");
     harness.close().await;
 }
 

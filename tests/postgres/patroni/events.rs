@@ -231,7 +231,7 @@ async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
     let failover = "patronictl failover --candidate s1 --force";
     for node in ["s1", "s2"] {
         let diagnosis = until_cause(lab, node, "patroni-lag").await;
-        assert_eq!(diagnosis.lab_command.as_deref(), Some("patroni start p"));
+        assert_eq!(diagnosis.lab_command, Some("patroni start p".parse().unwrap()));
         assert!(
             diagnosis.fix.is_empty() && diagnosis.explanation.contains(failover),
             "{diagnosis:?}"

@@ -170,7 +170,7 @@ async fn slow_link_to_etcd_is_named(lab: &mut Harness) {
     lab.command("slow p etcd 2s").await;
     until(lab, "role(p) = standby").await;
     let diagnosis = until_cause(lab, "p", "link-fault").await;
-    assert_eq!(diagnosis.lab_command.as_deref(), Some("heal"));
+    assert_eq!(diagnosis.lab_command, Some("heal".parse().unwrap()));
 }
 
 /// Applies a script of `sed` to the file that s2 had at first.
@@ -324,7 +324,7 @@ async fn stopped_synchronous_standby_is_offered_first(lab: &mut Harness) {
     lose_the_leader_and_s1(lab).await;
 
     let diagnosis = until_cause(lab, "s2", "patroni-not-synchronous").await;
-    assert_eq!(diagnosis.lab_command.as_deref(), Some("patroni start s1"));
+    assert_eq!(diagnosis.lab_command, Some("patroni start s1".parse().unwrap()));
     assert!(diagnosis.fix.is_empty(), "{diagnosis:?}");
     lab.command("patroni start s1").await;
     until(lab, "clients_at = s1").await;
@@ -339,7 +339,7 @@ async fn stopped_member_of_a_quorum_is_offered_first(lab: &mut Harness) {
     run_all(lab, &["patroni kill p", "kill s1", "kill p", "lease skip"]).await;
 
     let diagnosis = until_cause(lab, "s2", "patroni-no-quorum").await;
-    lab.command(&diagnosis.lab_command.unwrap()).await;
+    lab.command(&diagnosis.lab_command.unwrap().to_string()).await;
     until_failed_over(lab).await;
     assert_eq!(count_lost_soundly(lab).await, 0);
 }
@@ -486,7 +486,7 @@ async fn safeguards_that_are_missing_are_warnings(lab: &mut Harness) {
     lab.until_true("the nosync tags", |model| {
         model.findings().iter().any(|finding| {
             let diagnosis = model.diagnose(finding);
-            diagnosis.cause == "no-candidate" && diagnosis.explanation.contains("nosync")
+            diagnosis.cause.word() == "no-candidate" && diagnosis.explanation.contains("nosync")
         })
     })
     .await;

@@ -1,6 +1,7 @@
 //! The errors that people commonly meet, each with an explanation and the real commands that fix it.
 //! `tests/postgres/causes` provokes each row on real servers, and runs its commands.
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::log::pattern::{self, Values};
 
@@ -8,7 +9,7 @@ pub(crate) mod standby_fixes;
 mod table;
 
 pub use table::KNOWN_ERRORS;
-pub(crate) use table::{ABANDONED_TIMELINE, DUPLICATE_KEY_ON_SUBSCRIBER, RESTART_SERVER, START_SERVER};
+pub(crate) use table::{ABANDONED_TIMELINE, RESTART_SERVER, START_SERVER};
 
 /// The role that the lab's standbys log in with.
 pub(crate) const REPLICATION_ROLE: &str = "replab_repl";
@@ -54,6 +55,15 @@ pub enum Remedy {
     Other,
 }
 
+/// The lab command that fixes an error, without its nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LabFix {
+    Follow,
+    Rejoin,
+    Raise,
+    Reset,
+}
+
 /// A row of the table. Its texts may have holes: those of the pattern that matched, and these.
 ///
 /// - `{node}` has logged the error, and it or its subscription logs in at `{upstream}` as `{user}`.
@@ -63,8 +73,7 @@ pub enum Remedy {
 /// - `{subscription}` is in `{database}`, and connects to `{source_database}`.
 #[derive(Debug)]
 pub struct KnownError {
-    /// Its name in `replab status --json`.
-    pub name: &'static str,
+    pub name: CauseName,
     pub activity: Activity,
     /// Its SQLSTATE, where that tells it from others. An error with another one doesn't match.
     pub sqlstate: Option<&'static str>,
@@ -82,7 +91,7 @@ pub struct KnownError {
     /// What shows the evidence on the node, if the command for its symptom doesn't.
     pub inspect: Option<&'static str>,
     /// The lab's own command that fixes it.
-    pub lab_command: Option<&'static str>,
+    pub lab_command: Option<LabFix>,
     /// The row that counts instead if the node isn't a standby or a primary of the cluster, but is being restored.
     pub in_a_restore: Option<&'static Self>,
 }

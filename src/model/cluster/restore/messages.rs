@@ -3,6 +3,7 @@
 use crate::cluster::archive::archiver::ArchiverState;
 use crate::cluster::archive::restorable::describe_missing_history;
 use crate::cluster::archive::segment::Segment;
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::journal::Tone;
 use crate::cluster::log::events::LogEvent;
 use crate::cluster::log::logged_errors::Activity;
@@ -240,8 +241,8 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
     let node = model.node(&request.node)?;
     let error = node.errors.last(Activity::Running)?;
     let fatal = error.message();
-    let is = |name: &str| error.known().is_some_and(|known| known.name == name);
-    let why = if is("target-not-reached") {
+    let is = |name| error.known().is_some_and(|known| known.name == name);
+    let why = if is(CauseName::TargetNotReached) {
         let mut timeline = None;
         let mut lsn = None;
         for event in node.logs.iter().filter_map(|entry| entry.line.event()) {
@@ -252,19 +253,19 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
             }
         }
         describe_unreached_target(model, request, timeline, lsn)
-    } else if is("target-before-backup") {
+    } else if is(CauseName::TargetBeforeBackup) {
         "the backup is newer than the target, and recovery only goes forward; choose a later target or an older backup"
             .to_owned()
-    } else if is("timeline-not-a-child") && request.timeline == TargetTimeline::Latest {
+    } else if is(CauseName::TimelineNotAChild) && request.timeline == TargetTimeline::Latest {
         "the archive's highest timeline forked off before this backup; `timeline current` stays on the backup's \
          timeline"
             .to_owned()
-    } else if is("timeline-not-a-child") {
+    } else if is(CauseName::TimelineNotAChild) {
         format!(
             "timeline {} forked off before this backup; choose another timeline or an older backup",
             request.timeline
         )
-    } else if is("target-timeline-missing") {
+    } else if is(CauseName::TargetTimelineMissing) {
         format!("the archive has no history file for timeline {}", request.timeline)
     } else if fatal.starts_with("archive file") && fatal.contains("has wrong size") {
         "a file in the archive is damaged; replace it from a server's pg_wal, or choose a target before it".to_owned()

@@ -4,12 +4,13 @@ use super::RETRY_MS;
 use crate::cluster::archive::archiver::{ArchiverState, CommandKind};
 use crate::cluster::archive::listing::Hole;
 use crate::cluster::archive::restorable::describe_missing_history;
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{ArchiveCommand, Command};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::WaitKind;
 use crate::cluster::nodes::progress::Inspections;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, UNKNOWN, explained};
+use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding};
 use crate::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
 use crate::{Model, Node};
@@ -26,7 +27,7 @@ impl<'a> Model<'a> {
                         restore would miss the newest writes.";
             add(
                 Symptom::ArchiverBehind,
-                explained("archiver-slow", text)
+                explained(CauseName::ArchiverSlow, text)
                     .with_evidence(describe_archiver(node))
                     .into(),
             );
@@ -114,28 +115,31 @@ impl<'a> Model<'a> {
             ArchiveCause::BrokenCommand => {
                 let text = "`archive fail` has broken its archive_command. Commits continue, and pg_wal keeps the WAL \
                             that hasn't been archived.";
-                explained("archive-fault", text)
+                explained(CauseName::ArchiveFault, text)
                     .quoting(node.errors.last(Activity::Archiving))
                     .fixed_by(self, ArchiveCommand::HealNode(node.name.clone()))
             }
             ArchiveCause::LostSegment => Diagnosis {
-                lab_command: Some(Command::HEAL.to_string()),
+                lab_command: Some(Command::HEAL),
                 ..with_reach(explained(
-                    "archive-fault",
+                    CauseName::ArchiveFault,
                     "`archive lose` has taken a segment out of the archive.",
                 ))
             },
             ArchiveCause::Full => {
                 let why = self.why_store_is_full().unwrap_or_default();
-                explained("archive-full", format!("No more WAL can be stored, because {why}."))
+                explained(
+                    CauseName::ArchiveFull,
+                    format!("No more WAL can be stored, because {why}."),
+                )
             }
-            ArchiveCause::Hole => with_reach(explained("archive-hole", self.describe_hole())),
+            ArchiveCause::Hole => with_reach(explained(CauseName::ArchiveHole, self.describe_hole())),
             ArchiveCause::MissingHistory(id) => {
                 let text = capitalize(&describe_missing_history(self.group, id)) + ".";
-                with_reach(explained("history-file-missing", text))
+                with_reach(explained(CauseName::HistoryFileMissing, text))
             }
             ArchiveCause::ForeignTimeline(id) => explained(
-                "foreign-timeline",
+                CauseName::ForeignTimeline,
                 format!(
                     "The archive has a timeline {id} that isn't the primary's: a restored copy or another promoted server has \
                      archived it. A restore follows the newest timeline, unless recovery_target_timeline names another."
@@ -168,20 +172,20 @@ impl<'a> Model<'a> {
         let missing = self.restored_writes(node).map_or(0, |writes| writes.missing);
         let (cause, why) = match self.restore_obstacle() {
             Some(ArchiveCause::ForeignTimeline(id)) => (
-                "foreign-timeline",
+                CauseName::ForeignTimeline,
                 format!("The archive has a timeline {id} that isn't the primary's, and a restore follows the newest one."),
             ),
             Some(ArchiveCause::MissingHistory(id)) => (
-                "history-file-missing",
+                CauseName::HistoryFileMissing,
                 format!("The archive is missing {id:08X}.history, so recovery didn't find the later timelines."),
             ),
-            Some(_) => ("archive-hole", "The archive has a hole, and recovery stopped there.".to_owned()),
+            Some(_) => (CauseName::ArchiveHole, "The archive has a hole, and recovery stopped there.".to_owned()),
             None if self.primary_node().is_some_and(|primary| primary.archive_mode().is_off()) => (
-                "archive-mode-off",
+                CauseName::ArchiveModeOff,
                 "The primary has archive_mode = off, so its WAL never reached the archive.".to_owned(),
             ),
             None => (
-                "not-archived",
+                CauseName::NotArchived,
                 "Recovery stopped at the end of the WAL in the archive. A segment is archived only when it is full, or \
                  after a WAL switch."
                     .to_owned(),
@@ -202,7 +206,7 @@ impl<'a> Model<'a> {
              WAL that it believes is archived: unless the command stores it elsewhere, that WAL is lost.",
             segment.map(|segment| segment.to_string()).unwrap_or_default()
         );
-        explained("segment-not-stored", text).with_evidence(describe_archiver(node))
+        explained(CauseName::SegmentNotStored, text).with_evidence(describe_archiver(node))
     }
 }
 
@@ -224,7 +228,7 @@ pub(in crate::diagnosis) fn explain_unknown_cause(node: &Node) -> Diagnosis {
             hanging."
             .to_owned(),
     };
-    explained(UNKNOWN, text).with_evidence(describe_archiver(node))
+    explained(CauseName::Unknown, text).with_evidence(describe_archiver(node))
 }
 
 fn describe_archiver(node: &Node) -> Option<String> {

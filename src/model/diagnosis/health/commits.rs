@@ -1,5 +1,6 @@
 //! Are commits finishing?
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{ShellLine, WorkloadCommand};
 use crate::cluster::network::links::{DirectionFaults, LinkEnd};
 use crate::cluster::nodes::sample::{LockWait, SenderRow};
@@ -43,7 +44,7 @@ impl<'a> Model<'a> {
             symptoms.push((Symptom::LockWait, Cause::Lock(lock)));
         }
         if self.write_target_name() == Some(&node.name) && !self.describe_foreign_senders().is_empty() {
-            let diagnosis = explained("foreign-sender", self.describe_foreign_senders().join(" "));
+            let diagnosis = explained(CauseName::ForeignSender, self.describe_foreign_senders().join(" "));
             symptoms.push((Symptom::ForeignSender, diagnosis.into()));
         }
         found.extend(
@@ -68,7 +69,7 @@ impl<'a> Model<'a> {
         }
         if node.is_standby() && !self.writer.follows {
             let text = "`target` keeps the clients on this node, but a standby is read-only.";
-            let diagnosis = explained("target-is-standby", text).in_the_lab(Some(WorkloadCommand::Target(None)));
+            let diagnosis = explained(CauseName::TargetIsStandby, text).in_the_lab(Some(WorkloadCommand::Target(None)));
             return Some(diagnosis.into());
         }
         None
@@ -169,15 +170,15 @@ impl<'a> Model<'a> {
                  reports one only with --synchronous, so start it again with that option.",
                 row.name
             );
-            explained("no-flush-position", text)
+            explained(CauseName::NoFlushPosition, text)
         } else if let Cause::SlowReplay(standby) = finding.cause {
             explain_slow_replay(standby)
         } else if is_unmet && self.writer.plan.level.waits_for_standbys() {
-            explained("synchronous-rule", self.describe_rule().text)
+            explained(CauseName::SynchronousRule, self.describe_rule().text)
         } else {
             let text = "A commit returns only when enough of the standbys in synchronous_standby_names have confirmed \
                         it. One of them is missing, or is slow to respond.";
-            explained("synchronous-rule", text)
+            explained(CauseName::SynchronousRule, text)
         };
 
         let rule = node.sync_rule_text().unwrap_or_default();
@@ -220,7 +221,7 @@ fn explain_slow_replay(standby: &Node) -> Diagnosis {
         "With synchronous_commit = remote_apply, a commit waits until the standby has replayed it. {name} has received \
          WAL but isn't replaying it. {why}"
     );
-    explained("waits-for-replay", text)
+    explained(CauseName::WaitsForReplay, text)
 }
 
 /// Whether a process of replication waits for this lock's holder, so that another finding names it.
@@ -249,7 +250,7 @@ pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Di
         );
         return Diagnosis {
             inspect: vec![ShellLine::new(node, r#"psql -c "SELECT * FROM pg_prepared_xacts""#)],
-            ..explained("prepared-transaction", text)
+            ..explained(CauseName::PreparedTransaction, text)
         };
     }
 
@@ -264,5 +265,5 @@ pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Di
          {open_s} s; its last statement is `{query}`. Commit that transaction, or roll it back with \
          `SELECT pg_terminate_backend({pid})`, which discards its changes."
     );
-    explained("lock", text)
+    explained(CauseName::Lock, text)
 }

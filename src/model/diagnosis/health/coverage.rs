@@ -3,6 +3,7 @@
 
 use crate::cluster::archive::ArchiveMode;
 use crate::cluster::archive::segment::{SEGMENT_BYTES, Segment};
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::nodes::sample::SenderRow;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::explained;
@@ -23,7 +24,7 @@ impl<'a> Model<'a> {
             match &self.archive.store.error {
                 Some(why) => {
                     let text = "The archive can't be listed, so the lab can't tell how far a restore would get.";
-                    let diagnosis = explained("archive-unreadable", text).with_evidence([why]);
+                    let diagnosis = explained(CauseName::ArchiveUnreadable, text).with_evidence([why]);
                     found.push(Finding::new(node, Symptom::ArchiveUnchecked, diagnosis.into()));
                 }
                 None => found.extend(self.end_of_archive(node)),
@@ -31,7 +32,7 @@ impl<'a> Model<'a> {
         } else if node.is_standby() && node.is_responding() && self.would_stop_archiving(node) {
             let text = "If it is promoted, a restore will miss everything that is written from then on. Give it archive_mode = on \
                         and the primary's archive_command now, because that needs a restart.";
-            let diagnosis = explained("archive-mode-off", text).with_evidence([MODE_IS_OFF]);
+            let diagnosis = explained(CauseName::ArchiveModeOff, text).with_evidence([MODE_IS_OFF]);
             found.push(Finding::new(node, Symptom::WouldNotArchive, diagnosis.into()));
         }
     }
@@ -58,7 +59,7 @@ impl<'a> Model<'a> {
             }
             let text = "Archiving is switched off there, so no error is logged. Set archive_mode = on and an archive_command, and \
                         restart it. Then take a new base backup, because the archive will have a gap.";
-            explained("archive-mode-off", text)
+            explained(CauseName::ArchiveModeOff, text)
                 .with_evidence([MODE_IS_OFF.to_owned(), restorable.describe()])
                 .into()
         } else if missing > 0 && restorable.backup.is_some() {
@@ -70,7 +71,7 @@ impl<'a> Model<'a> {
                 "neither archived nor waiting: {}",
                 count_with_noun(missing, "finished segment")
             );
-            explained("segments-missing", text)
+            explained(CauseName::SegmentsMissing, text)
                 .with_evidence([count, restorable.describe()])
                 .into()
         } else {

@@ -1,5 +1,6 @@
 //! Could we fail over now: is there a standby that may take over, and will its manager do it?
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{PatroniCommand, ShellLine};
 use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::takeover::Takeover;
@@ -39,7 +40,7 @@ impl<'a> Model<'a> {
                  acknowledged writes. To avoid that, first bring back a server that has this WAL, or let the standby \
                  catch up."
             );
-            explained("rule-changed", text).into()
+            explained(CauseName::RuleChanged, text).into()
         } else if may_be_forced && self.lacks_quorum() {
             Cause::Failover(FailoverObstacle::NoQuorum)
         } else {
@@ -157,7 +158,7 @@ impl<'a> Model<'a> {
                  {consequence} Correct {section}.connect_address in its patroni.yml, and send SIGHUP to its Patroni. \
                  `patronictl reload` uses the address that a member has published for its REST API."
             );
-            with_setting(section, explained("patroni-address", text))
+            with_setting(section, explained(CauseName::PatroniAddress, text))
         };
 
         match obstacle {
@@ -165,31 +166,31 @@ impl<'a> Model<'a> {
                 let reason = |standby: &Node| Some(format!("{} {}", standby.name, self.why_not_promotable(standby)?));
                 let reasons = joined(self.intended_standbys().filter_map(reason), ", and ");
                 explained(
-                    "no-candidate",
+                    CauseName::NoCandidate,
                     format!("If {name} fails now, nobody will be able to write: {reasons}."),
                 )
             }
             FailoverObstacle::Election => explained(
-                "election-would-wait",
+                CauseName::ElectionWouldWait,
                 "A standby that isn't responding may be the only one with some acknowledged writes, so a failover \
                  would wait for it.",
             ),
             FailoverObstacle::NoQuorum => explained(
-                "no-quorum",
+                CauseName::NoQuorum,
                 "A standby that isn't responding may be the only one with some acknowledged writes. A failover with \
                  allow-loss doesn't wait for it, and neither does a manual promotion.",
             ),
             FailoverObstacle::PatroniPaused => {
                 let text = "The cluster is paused, so Patroni won't promote a standby or restart a server. Resume it \
                             when the maintenance is over.";
-                explained("patroni-paused", text).fixed_by(self, PatroniCommand::Resume)
+                explained(CauseName::PatroniPaused, text).fixed_by(self, PatroniCommand::Resume)
             }
             FailoverObstacle::Watchdog => {
                 let text = "It requires a watchdog but can't use the device, so its Patroni would refuse the leader \
                             key. Make the device writable for Patroni, or correct its path, and reload Patroni.";
                 Diagnosis {
                     evidence: vec!["its REST API reports watchdog_failed".to_owned()],
-                    ..with_setting("watchdog", explained("patroni-watchdog", text))
+                    ..with_setting("watchdog", explained(CauseName::PatroniWatchdog, text))
                 }
             }
             FailoverObstacle::ApiAddress(address) => wrong_address(

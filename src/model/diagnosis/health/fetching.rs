@@ -1,6 +1,7 @@
 //! Does a standby that can't stream get its WAL from the archive?
 
-use crate::cluster::command::ShellLine;
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::{ArchiveCommand, ShellLine};
 use crate::cluster::log::logged_errors::LoggedError;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, explained};
@@ -38,13 +39,13 @@ impl<'a> Model<'a> {
                 "The archive has {segment}, which {name} needs next, but its restore_command isn't fetching it. \
                  Compare that command with the archive's path and file names. Changing the command only takes a reload."
             );
-            explained("restore-command-fails", text)
+            explained(CauseName::RestoreCommandFails, text)
         } else if self.archive_has_passed(node) {
             let text = format!(
                 "The archive has later segments, but not the one that {name} needs next. Copy it from a server that still has \
                  it in pg_wal. Otherwise {name} needs a new base backup."
             );
-            explained("archive-hole", text)
+            explained(CauseName::ArchiveHole, text)
         } else {
             return None;
         };
@@ -62,8 +63,8 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_wal_in_archive(self, node: &Node, error: &LoggedError) -> Diagnosis {
         let name = &node.name;
         let text = format!("Its upstream has removed WAL that {name} still needs. ");
-        let mut diagnosis = explained("wal-removed", text).quoting(Some(error));
-        diagnosis.lab_command = Some(format!("archive fetch {name}"));
+        let mut diagnosis = explained(CauseName::WalRemoved, text).quoting(Some(error));
+        diagnosis.lab_command = Some(ArchiveCommand::Fetch(name.clone(), true).into());
         if let Some(fetch) = self.explain_failing_fetch(node) {
             diagnosis.explanation += &fetch.explanation;
             diagnosis.evidence.extend(fetch.evidence);

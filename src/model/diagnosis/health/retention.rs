@@ -1,11 +1,12 @@
 //! Is something piling up: WAL behind a slot, or dead rows behind a replica's `xmin`?
 
-use crate::cluster::command::ShellLine;
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::{ArchiveCommand, Command, LabCommand, ShellLine, Sql};
 use crate::cluster::nodes::inspection::XminHolder;
 use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::diagnosis::waits::describe_blocker;
 use crate::vocabulary::terms::WalStatus;
@@ -104,8 +105,12 @@ impl<'a> Model<'a> {
         let text = format!("{name} {why}, so nothing is using its slot. The slot keeps WAL until it is dropped.");
         Some(Diagnosis {
             fix: vec![ShellLine::new(&server.name, format!("psql -c \"{drop}\""))],
-            lab_command: Some(format!("sql {} {drop}", server.name)),
-            ..explained("slot-inactive", text)
+            lab_command: Some(Command::Lab(LabCommand::Sql(Sql {
+                node: server.name.clone(),
+                session: None,
+                text: drop,
+            }))),
+            ..explained(CauseName::SlotInactive, text)
         })
     }
 
@@ -114,19 +119,19 @@ impl<'a> Model<'a> {
         let consumer = standby.or(self.subscription_of_slot(node, row).map(|status| &status.subscriber));
         let (cause, why) = match consumer {
             Some(name) if row.active => (
-                "slot-consumer-behind",
+                CauseName::SlotConsumerBehind,
                 format!("{name} is using the slot, and is lagging by that amount."),
             ),
             Some(name) => (
-                "slot-inactive",
+                CauseName::SlotInactive,
                 format!("{name} needs that WAL to catch up, but isn't connected."),
             ),
             None if row.active => (
-                "slot-consumer-behind",
+                CauseName::SlotConsumerBehind,
                 "Its consumer is connected, but hasn't confirmed that WAL.".to_owned(),
             ),
             None => (
-                "slot-inactive",
+                CauseName::SlotInactive,
                 format!(
                     "Nothing is connected to the slot, and none of {}'s standbys is set up to use it. Dropping it \
                      frees the WAL, but its consumer can then never catch up. So find out whose it is before you run \
@@ -142,7 +147,7 @@ impl<'a> Model<'a> {
             .is_some_and(|sample| sample.settings.max_slot_wal_keep_bytes.is_some());
         if row.wal_status == Some(WalStatus::Unreserved) {
             let outlook = "That is more than max_slot_wal_keep_size, so the slot will be lost at the next checkpoint.";
-            explained("slot-beyond-limit", format!("{outlook} {why}"))
+            explained(CauseName::SlotBeyondLimit, format!("{outlook} {why}"))
         } else if has_limit {
             explained(
                 cause,
@@ -162,7 +167,7 @@ impl<'a> Model<'a> {
                 "{to} is no longer receiving {from}'s writes. `leave {to}`, then `join {from} {to}` subscribes again, \
                  but doesn't bring back the changes that {to} missed."
             );
-            return explained("slot-lost", text);
+            return explained(CauseName::SlotLost, text);
         }
 
         let Some(standby) = self.standby_of_slot(node, row) else {
@@ -175,20 +180,20 @@ impl<'a> Model<'a> {
             );
             return Diagnosis {
                 fix: vec![ShellLine::new(&node.name, drop)],
-                ..explained("slot-lost", text)
+                ..explained(CauseName::SlotLost, text)
             };
         };
 
         let name = &standby.name;
         let (command, text) = if self.has_archive() && !self.archive_has_passed(standby) {
-            let command = format!("archive fetch {name}");
+            let command = Command::from(ArchiveCommand::Fetch(name.clone(), true));
             let text = format!(
                 "{name} can't stream the WAL that it is missing. `{command}` lets it catch up from the \
                     archive."
             );
             (command, text)
         } else {
-            let command = format!("rejoin {name}");
+            let command = Command::from(rejoin(name));
             let text = format!(
                 "The standby {name} can't use this slot any more. `{command}` gives it a new slot, and may replace its data with a new base backup."
             );
@@ -196,7 +201,7 @@ impl<'a> Model<'a> {
         };
         Diagnosis {
             lab_command: Some(command),
-            ..explained("slot-lost", text)
+            ..explained(CauseName::SlotLost, text)
         }
     }
 
@@ -211,7 +216,7 @@ impl<'a> Model<'a> {
         let mut inspect = vec![ShellLine::new(&node.name, SHOW_XMINS)];
         let (cause, why) = match (application, standby, unused) {
             (None, ..) => (
-                "slot-inactive",
+                CauseName::SlotInactive,
                 "Nothing is connected to that slot, so its xmin never advances. Dropping the slot fixes that, but its \
                  consumer can then never catch up."
                     .to_owned(),
@@ -224,7 +229,7 @@ impl<'a> Model<'a> {
                     standby.name,
                     slot.name()
                 );
-                ("slot-on-standby", text)
+                (CauseName::SlotOnStandby, text)
             }
             (Some(name), ..) => {
                 inspect.extend(standby.map(|standby| ShellLine::new(&standby.name, SHOW_OLD_QUERIES)));
@@ -232,7 +237,7 @@ impl<'a> Model<'a> {
                     "With hot_standby_feedback, {name} reports the xmin of its oldest query, of its slots and of its \
                      own standbys. A delayed standby reports an old xmin too."
                 );
-                ("standby-feedback", text)
+                (CauseName::StandbyFeedback, text)
             }
         };
 
@@ -282,11 +287,11 @@ fn explain_confirmed_wal(node: &Node, row: &SlotRow) -> Option<Diagnosis> {
     let Some(writer) = node.inspections().and_then(|known| known.last.oldest_writer.as_ref()) else {
         let text = "Its consumer has confirmed most of that WAL. The slot's restart_lsn advances only after the \
                     transactions from that time have ended, and the consumer has confirmed a later change.";
-        return Some(explained("slot-restart-behind", text));
+        return Some(explained(CauseName::SlotRestartBehind, text));
     };
 
     let text = "Its consumer has confirmed most of that WAL, but a logical slot keeps everything since the start of \
                 the oldest open transaction. Ask that transaction's owner to commit it. Rolling it back frees the \
                 WAL too, but discards its changes.";
-    Some(explained("slot-open-transaction", text).with_evidence([describe_blocker(writer)]))
+    Some(explained(CauseName::SlotOpenTransaction, text).with_evidence([describe_blocker(writer)]))
 }

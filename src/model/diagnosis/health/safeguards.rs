@@ -1,5 +1,6 @@
 //! Is a safeguard switched off, so that nothing fails until the next restart or failover?
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::RuleCommand;
 use crate::cluster::failover::carried_rule;
 use crate::cluster::nodes::sample::SlotRow;
@@ -58,7 +59,7 @@ impl<'a> Model<'a> {
                 with `patronictl edit-config`.";
         }
         let evidence = settings.iter().map(|setting| format!("still in force: {setting}"));
-        Some(explained("pending-restart", text).with_evidence(evidence))
+        Some(explained(CauseName::PendingRestart, text).with_evidence(evidence))
     }
 
     fn missing_rule(self, primary: &Node) -> Option<Diagnosis> {
@@ -77,13 +78,13 @@ impl<'a> Model<'a> {
                     "No standby is streaming, and in that case commits wait only if synchronous_mode_strict is on."
                 };
                 explained(
-                    "patroni-no-rule",
+                    CauseName::PatroniNoRule,
                     format!("Patroni's synchronous_mode is on, but commits aren't waiting for any standby. {why}"),
                 )
             }
             Some(_) => return None,
             None => explained(
-                "rule-lost-at-promotion",
+                CauseName::RuleLostAtPromotion,
                 format!(
                     "A former primary had '{}', but this one has no rule, so the next failover can lose acknowledged \
                      writes. Settings aren't replicated. Set a rule that names the current standbys, or accept \
@@ -112,7 +113,7 @@ impl<'a> Model<'a> {
             follower.name, node.name, primary.name
         );
         let evidence = format!("synchronous_standby_names = '{}'", rule.to_setting_value());
-        Some(explained("rule-on-standby", text).with_evidence([evidence]))
+        Some(explained(CauseName::RuleOnStandby, text).with_evidence([evidence]))
     }
 
     fn weaker_rule(self, primary: &Node) -> Option<Diagnosis> {
@@ -125,7 +126,7 @@ impl<'a> Model<'a> {
             primary.name
         );
         let evidence = format!("synchronous_standby_names = '{}'", current.to_setting_value());
-        let diagnosis = explained("rule-weakened-at-promotion", text).with_evidence([evidence]);
+        let diagnosis = explained(CauseName::RuleWeakenedAtPromotion, text).with_evidence([evidence]);
         Some(diagnosis.in_the_lab(self.command_restoring_rule(primary)))
     }
 
@@ -155,7 +156,7 @@ impl<'a> Model<'a> {
         let text = "Its subscriber couldn't continue after a failover. To keep a copy, a standby needs sync_replication_slots, \
                     hot_standby_feedback, a primary_slot_name and a dbname in primary_conninfo. A copy stays temporary until the \
                     subscriber has confirmed newer changes.";
-        Some(explained("failover-slot-not-ready", text).with_evidence(evidence))
+        Some(explained(CauseName::FailoverSlotNotReady, text).with_evidence(evidence))
     }
 
     /// The samples of two servers aren't simultaneous, so only standbys that aren't streaming can be compared.
@@ -172,7 +173,7 @@ impl<'a> Model<'a> {
 
         let text = "After a failover now, the subscriber would have rows that the new primary never got. With \
                     synchronized_standby_slots, it gets a change only after those standbys have it.";
-        Some(explained("subscriber-ahead", text).with_evidence(evidence))
+        Some(explained(CauseName::SubscriberAhead, text).with_evidence(evidence))
     }
 }
 
@@ -185,7 +186,7 @@ fn weak_commit_level(primary: &Node) -> Option<Diagnosis> {
 
     let text = "At this level, a commit doesn't wait for any standby, so a failover can lose it. Only sessions that \
                 choose a stronger level, as the lab's clients can, are protected. Set synchronous_commit to on.";
-    Some(explained("synchronous-commit-off", text).with_evidence([format!("synchronous_commit = {level}")]))
+    Some(explained(CauseName::SynchronousCommitOff, text).with_evidence([format!("synchronous_commit = {level}")]))
 }
 
 fn config_errors(node: &Node) -> Option<Diagnosis> {
@@ -196,7 +197,7 @@ fn config_errors(node: &Node) -> Option<Diagnosis> {
 
     let text = "A reload keeps the old value, and logs what is wrong, but the next start is likely to fail. Correct the line, \
                 and reload.";
-    Some(explained("config-error", text).with_evidence(errors))
+    Some(explained(CauseName::ConfigError, text).with_evidence(errors))
 }
 
 fn missing_hint_logging(primary: &Node) -> Option<Diagnosis> {
@@ -206,5 +207,5 @@ fn missing_hint_logging(primary: &Node) -> Option<Diagnosis> {
 
     let text = "After a failover it would need a new base backup to become a standby. Set wal_log_hints = on and restart it: \
                 doing so after the failover is too late.";
-    Some(explained("no-wal-log-hints", text).with_evidence(["wal_log_hints = off, data_checksums = off"]))
+    Some(explained(CauseName::NoWalLogHints, text).with_evidence(["wal_log_hints = off, data_checksums = off"]))
 }

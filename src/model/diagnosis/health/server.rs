@@ -1,7 +1,8 @@
 //! Does the server run and answer? Do its start, and the copies that are taken of it, make progress?
 
 use super::standbys::SILENCE_MS;
-use crate::cluster::log::known_errors::{DUPLICATE_KEY_ON_SUBSCRIBER, find_client_error};
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::sample::NodeState;
@@ -21,7 +22,7 @@ pub(super) fn check_inspections<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>
     if let Some(why) = &node.progress.inspection_error {
         let text = "The lab's query of pg_stat_activity is failing, so it wouldn't notice a lock, a stuck copy, a refused login or \
                     anything that holds back VACUUM.";
-        let diagnosis = explained("inspection-fails", text).with_evidence([why]);
+        let diagnosis = explained(CauseName::InspectionFails, text).with_evidence([why]);
         found.push(Finding::new(node, Symptom::Unchecked, diagnosis.into()));
     }
 }
@@ -57,7 +58,7 @@ impl<'a> Model<'a> {
             may_be_sequence
                 || error
                     .known()
-                    .is_some_and(|known| known.name != DUPLICATE_KEY_ON_SUBSCRIBER)
+                    .is_some_and(|known| known.name != CauseName::DuplicateKeyOnSubscriber)
         };
         if let Some(error) = node
             .errors

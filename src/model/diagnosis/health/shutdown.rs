@@ -2,6 +2,7 @@
 //! and subscribers have confirmed all WAL, and until the archiver has finished. It accepts no connections meanwhile, so
 //! the evidence is its last sample, and what the other nodes show.
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::network::links::LinkEnd;
 use crate::diagnosis::explanation::{Diagnosis, explained};
@@ -72,7 +73,7 @@ impl<'a> Model<'a> {
                 Diagnosis {
                     evidence: vec!["LOG: received smart shutdown request".to_owned()],
                     fix: vec![ShellLine::new(name, "pg_ctl stop -m fast")],
-                    ..explained("smart-shutdown", text)
+                    ..explained(CauseName::SmartShutdown, text)
                 }
             }
             ShutdownCause::Archiver => {
@@ -91,7 +92,7 @@ impl<'a> Model<'a> {
                         name,
                         "postgres -C archive_command; find $PGDATA/pg_wal -name '*.ready'",
                     )],
-                    ..explained("shutdown-waits-for-archiver", text)
+                    ..explained(CauseName::ShutdownWaitsForArchiver, text)
                 }
             }
             ShutdownCause::Receivers => {
@@ -103,8 +104,8 @@ impl<'a> Model<'a> {
                     capitalize(&joined(reasons.iter().map(|reason| &reason.text), "; "))
                 );
                 Diagnosis {
-                    lab_command: has_fault.then(|| Command::HEAL.to_string()),
-                    ..explained("shutdown-waits-for-receivers", text)
+                    lab_command: has_fault.then_some(Command::HEAL),
+                    ..explained(CauseName::ShutdownWaitsForReceivers, text)
                 }
             }
         }

@@ -1,7 +1,8 @@
 //! Does each standby replay what its upstream writes, and how far behind is it?
 
 use super::{LARGE_GAP_BYTES, RETRY_MS};
-use crate::cluster::command::{Command, MemberCommand, NodeCommand, ShellLine};
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::{MemberCommand, NodeCommand, ShellLine};
 use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, Shell, standby_fixes};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
@@ -9,7 +10,7 @@ use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::symptom::Symptom;
 use crate::cluster::wording;
-use crate::diagnosis::explanation::{Diagnosis, UNKNOWN, explained, rejoin};
+use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::terms::Stream;
@@ -198,7 +199,7 @@ impl<'a> Model<'a> {
                 format_bytes(unreceived),
                 format_bytes(unreplayed)
             )],
-            ..explained(UNKNOWN, text)
+            ..explained(CauseName::Unknown, text)
         }
     }
 
@@ -207,13 +208,13 @@ impl<'a> Model<'a> {
         let diagnosis = if finding.cause == Cause::Circle {
             let text = "Its primary_conninfo points to standbys that stream from each other. They all look connected, \
                         but none of them is getting anything from a primary.";
-            explained("standbys-in-a-circle", text)
+            explained(CauseName::StandbysInACircle, text)
         } else if finding.node.has_restore_command() {
             let text =
                 format!("{standby} has no primary_conninfo, and its restore_command hasn't fetched anything yet.");
-            return explained("no-conninfo", text).with_evidence(finding.node.errors.command_output());
+            return explained(CauseName::NoConninfo, text).with_evidence(finding.node.errors.command_output());
         } else {
-            explained("no-conninfo", format!("{standby} has no primary_conninfo."))
+            explained(CauseName::NoConninfo, format!("{standby} has no primary_conninfo."))
         };
         self.with_repointing(finding, diagnosis)
     }
@@ -222,7 +223,7 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_unavailable_peer(self, finding: &Finding, peer: &str) -> Diagnosis {
         let node = finding.node;
         let mut diagnosis = explained(
-            "upstream-unavailable",
+            CauseName::UpstreamUnavailable,
             format!("{peer} isn't responding. `why {peer}` says why."),
         );
         let follows_stopped_primary = self
@@ -260,7 +261,7 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_history(self, finding: &Finding) -> Diagnosis {
         let name = &finding.node.name;
         let Some(source) = self.source_of_changes(finding) else {
-            return explained("own-history", format!("{name}'s history has diverged."));
+            return explained(CauseName::OwnHistory, format!("{name}'s history has diverged."));
         };
 
         let why = if finding.symptom == Symptom::SecondPrimary {
@@ -281,9 +282,9 @@ impl<'a> Model<'a> {
         Diagnosis {
             evidence: Vec::from_iter(self.describe_own_timeline(finding.node)),
             fix: self.fill_commands(finding, &commands, &self.values_of(finding)),
-            lab_command: Some(Command::from(rejoin(name)).to_string()),
+            lab_command: Some(rejoin(name).into()),
             remedy: Remedy::Rebuild,
-            ..explained("own-history", text)
+            ..explained(CauseName::OwnHistory, text)
         }
     }
 
@@ -310,9 +311,9 @@ impl<'a> Model<'a> {
                 Diagnosis {
                     evidence: vec![low.to_string()],
                     fix: vec![ShellLine::new(name, raise), ShellLine::new(name, RESTART_SERVER)],
-                    lab_command: Some(Command::from(NodeCommand::Raise(name.clone())).to_string()),
+                    lab_command: Some(NodeCommand::Raise(name.clone()).into()),
                     remedy: Remedy::ChangeSetting,
-                    ..explained("setting-below-primary", text)
+                    ..explained(CauseName::SettingBelowPrimary, text)
                 }
             }
             (_, Some(target)) => {
@@ -322,13 +323,13 @@ impl<'a> Model<'a> {
                 Diagnosis {
                     evidence: vec![target.to_string()],
                     inspect: vec![ShellLine::new(name, SHOW_TARGETS)],
-                    ..explained("recovery-target", text)
+                    ..explained(CauseName::RecoveryTarget, text)
                 }
             }
             (PauseReason::User | PauseReason::Target | PauseReason::Unknown, None) => Diagnosis {
                 evidence: vec!["pg_is_wal_replay_paused() is true".to_owned()],
                 ..explained(
-                    "replay-paused",
+                    CauseName::ReplayPaused,
                     if node.receiver().is_some() {
                         "Replay is paused, but that doesn't stop the WAL receiver."
                     } else {
@@ -356,7 +357,7 @@ fn explain_target(node: &Node) -> Diagnosis {
     Diagnosis {
         evidence: vec![target.to_string()],
         inspect: vec![ShellLine::new(&node.name, SHOW_TARGETS)],
-        ..explained("recovery-target", text)
+        ..explained(CauseName::RecoveryTarget, text)
     }
 }
 
@@ -369,7 +370,7 @@ pub(in crate::diagnosis) fn explain_apply_delay(node: &Node) -> Diagnosis {
     );
     Diagnosis {
         evidence: vec![format!("recovery_min_apply_delay = {delay}")],
-        ..explained("apply-delay", text)
+        ..explained(CauseName::ApplyDelay, text)
     }
 }
 

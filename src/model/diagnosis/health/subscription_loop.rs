@@ -1,5 +1,6 @@
 //! Do subscriptions that were created by hand send a change back to the server that made it?
 
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::explained;
 use crate::diagnosis::findings::Finding;
@@ -18,7 +19,7 @@ impl<'a> Model<'a> {
                      look for duplicate rows."
                 );
                 let evidence = format!("the subscription {} has origin = any", subscription.name);
-                let diagnosis = explained("forwarding-loop", text).with_evidence([evidence]);
+                let diagnosis = explained(CauseName::ForwardingLoop, text).with_evidence([evidence]);
                 found.push(Finding::new(node, Symptom::SubscriptionLoop, diagnosis.into()));
                 return;
             }

@@ -1,7 +1,8 @@
 //! Do the rows of every table that a subscription is meant to get arrive?
 
 use super::{LARGE_GAP_BYTES, RETRY_MS};
-use crate::cluster::command::{ShellLine, SubscriptionCommand};
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::{SharedRowsCommand, ShellLine, SubscriptionCommand};
 use crate::cluster::log::known_errors::Shell;
 use crate::cluster::nodes::inspection::{Inspection, SubscriptionProgress, Wait, WaitKind};
 use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
@@ -10,7 +11,7 @@ use crate::cluster::primaries::subscription_status::describe_forwarding_loop;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::cluster::rules::expects_inspections;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, UNKNOWN, explained};
+use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject, SubscriptionCause};
 use crate::vocabulary::text::{format_bytes, joined};
 use crate::{Model, Node, NodeName};
@@ -141,7 +142,10 @@ impl<'a> Model<'a> {
              repoint a subscription, and the lab's attempt failed."
         );
         let is_publisher_up = !self.shared.node_faults.iter().any(|(_, fault)| fault.stops(publisher));
-        Some(explained("former-primary", text).in_the_lab(is_publisher_up.then_some(SubscriptionCommand::Reconnect)))
+        Some(
+            explained(CauseName::FormerPrimary, text)
+                .in_the_lab(is_publisher_up.then_some(SubscriptionCommand::Reconnect)),
+        )
     }
 
     /// A command of any group that is changing subscriptions, or the rows that they carry.
@@ -271,11 +275,11 @@ impl<'a> Model<'a> {
                         Shell::Own,
                         r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} ENABLE""#,
                     ),
-                    ..explained("subscription-disabled", text).quoting(error)
+                    ..explained(CauseName::SubscriptionDisabled, text).quoting(error)
                 }
             }
             SubscriptionCause::Dropped => explained(
-                "subscription-dropped",
+                CauseName::SubscriptionDropped,
                 format!(
                     "Its subscription to {publisher} was dropped. A new one won't pick up the changes that {publisher} \
                      has made in the meantime."
@@ -286,7 +290,7 @@ impl<'a> Model<'a> {
                     .subscription()
                     .and_then(|row| self.planned_status(finding.node, row));
                 let text = planned.and_then(|status| describe_forwarding_loop(&self.shared.subscriptions, status));
-                explained("forwarding-loop", text.unwrap_or_default())
+                explained(CauseName::ForwardingLoop, text.unwrap_or_default())
             }
             SubscriptionCause::PublicationMissing(state) => {
                 let names = joined(&state.missing_publications, ", ");
@@ -296,7 +300,7 @@ impl<'a> Model<'a> {
                 );
                 Diagnosis {
                     inspect: commands(Shell::Upstream, r"psql -d {source_database} -c '\dRp'"),
-                    ..explained("publication-missing", text)
+                    ..explained(CauseName::PublicationMissing, text)
                 }
             }
             SubscriptionCause::NotRefreshed(tables) => {
@@ -306,7 +310,7 @@ impl<'a> Model<'a> {
                      SUBSCRIPTION … REFRESH PUBLICATION copies the rows.",
                     tables.describe()
                 );
-                with_tables(explained("subscription-not-refreshed", text))
+                with_tables(explained(CauseName::SubscriptionNotRefreshed, text))
             }
             SubscriptionCause::NotPublished(tables) => {
                 let text = format!(
@@ -315,7 +319,7 @@ impl<'a> Model<'a> {
                      in between. If it is meant to be left out, refresh the subscription.",
                     tables.describe()
                 );
-                with_tables(explained("table-not-published", text))
+                with_tables(explained(CauseName::TableNotPublished, text))
             }
             SubscriptionCause::PublicationEmpty => {
                 let text = format!(
@@ -323,7 +327,7 @@ impl<'a> Model<'a> {
                      TABLE, and then refresh the subscription. That copies all their rows, so each table must exist on \
                      {name}, and be empty. Before you empty one, save the rows that only {name} has."
                 );
-                with_tables(explained("publication-empty", text))
+                with_tables(explained(CauseName::PublicationEmpty, text))
             }
             SubscriptionCause::Unreadable(why) => {
                 let text = "Its worker is running, but the lab can't read the catalogs at both ends. So it wouldn't \
@@ -331,7 +335,7 @@ impl<'a> Model<'a> {
                             whether it arrives.";
                 Diagnosis {
                     evidence: vec![why.to_owned()],
-                    ..explained("catalogs-unreadable", text)
+                    ..explained(CauseName::CatalogsUnreadable, text)
                 }
             }
         }
@@ -379,15 +383,20 @@ impl<'a> Model<'a> {
             self.shared.compared_at.format_elapsed()
         );
         let count_rows = r#"psql -c "SELECT count(*), sum(hashtext(t::text)) FROM replab.items t""#;
+        let resolve = SharedRowsCommand::Resolve {
+            sides: [one.clone(), other.clone()],
+            keep: one.clone(),
+            table: None,
+        };
         let mut inspect = Vec::new();
         if !result.differences.is_empty() {
             inspect.extend(ends.map(|node| ShellLine::new(node, count_rows)));
         }
         Diagnosis {
             evidence: vec![result.describe([one, other])],
-            lab_command: (!result.differences.is_empty()).then(|| format!("resolve {one} {other} keep {one}")),
+            lab_command: (!result.differences.is_empty()).then(|| resolve.into()),
             inspect,
-            ..explained("rows-differ", text)
+            ..explained(CauseName::RowsDiffer, text)
         }
     }
 }
@@ -402,7 +411,7 @@ pub(in crate::diagnosis) fn explain_unknown_cause(symptom: Symptom) -> Diagnosis
     } else {
         "No worker has logged an error, and none is waiting for anything that the lab recognises."
     };
-    explained(UNKNOWN, text)
+    explained(CauseName::Unknown, text)
 }
 
 const SHOW_PUBLISHED: &str =

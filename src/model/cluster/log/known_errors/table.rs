@@ -5,11 +5,12 @@
 
 use super::Shell::{self, Own, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
 use super::standby_fixes::{REBUILD, REPLACE_CLUSTER, REPOINT, USE_OWN_SLOT};
-use super::{KnownError, Remedy};
+use super::{KnownError, LabFix, Remedy};
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::logged_errors::Activity;
 
 const STREAMING: KnownError = KnownError {
-    name: "",
+    name: CauseName::Unknown,
     activity: Activity::Streaming,
     sqlstate: None,
     patterns: &[],
@@ -45,17 +46,14 @@ const APPLY: KnownError = KnownError {
     ..STREAMING
 };
 
-/// On a server that has never had a subscription, this error has nothing to do with replication.
-pub const DUPLICATE_KEY_ON_SUBSCRIBER: &str = "duplicate-key-on-subscriber";
-
 pub const START_SERVER: &str = "pg_ctl start";
 pub const RESTART_SERVER: &str = "pg_ctl restart";
 const START: (Shell, &str) = (Own, START_SERVER);
 const TURN_ON_HOT_STANDBY: (Shell, &str) = (Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf");
 
-const FOLLOW: Option<&str> = Some("follow {node} {source}");
+const FOLLOW: Option<LabFix> = Some(LabFix::Follow);
 
-const REJOIN: Option<&str> = Some("rejoin {node}");
+const REJOIN: Option<LabFix> = Some(LabFix::Rejoin);
 
 /// Removing a target is no fix: recovery would then replay whatever the target was meant to avoid.
 const SHOW_TARGETS: &[(Shell, &str)] = &[(Own, "grep -Hn ^recovery_target $PGDATA/postgresql*.conf")];
@@ -100,7 +98,7 @@ const SHOW_RESTORE_COMMAND: (Shell, &str) = (Own, "postgres -C restore_command; 
 
 /// Replaces the row of this name if the timeline comes from the archive, and the node's source isn't on it.
 pub const ABANDONED_TIMELINE: KnownError = KnownError {
-    name: "timeline-not-a-child",
+    name: CauseName::TimelineNotAChild,
     explanation: "The archive has the history file of timeline {timeline}, but {source} isn't on that timeline, so a \
         new base backup would fail in the same way. With `current`, {node} stays on its own timeline, but it won't \
         follow the next promotion. Remove that setting once the file has left the archive and {node}'s pg_wal.",
@@ -114,7 +112,7 @@ pub const ABANDONED_TIMELINE: KnownError = KnownError {
 pub const KNOWN_ERRORS: &[KnownError] = &[
     // The WAL receiver can't connect.
     KnownError {
-        name: "no-wal-source",
+        name: CauseName::NoWalSource,
         notices: &["specified neither "],
         may_pass: true,
         explanation: "{node} has neither a primary_conninfo nor a restore_command, so it isn't getting any WAL. \
@@ -125,7 +123,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "hba-no-entry",
+        name: CauseName::HbaNoEntry,
         patterns: &[r#"no pg_hba.conf entry for replication connection from host "{host}", user "{user}""#],
         explanation: "No line in {upstream}'s pg_hba.conf allows {user} to connect for replication. In the database \
             column, `all` doesn't include replication.",
@@ -137,7 +135,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "hba-reject",
+        name: CauseName::HbaReject,
         patterns: &["pg_hba.conf rejects replication connection"],
         explanation: "A `reject` line in {upstream}'s pg_hba.conf matches first. Later lines are ignored. The fix \
             disables every such line for replication, so if one is meant for other hosts, narrow it instead.",
@@ -149,7 +147,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "password-changed",
+        name: CauseName::PasswordChanged,
         patterns: &[r#"password authentication failed for user "replab_repl"{_}password retrieved from file"#],
         explanation: "The password for replab_repl on {upstream} no longer matches the one in {node}'s password file. \
             If the role's password was changed, put the new one into that file on every standby. Otherwise correct the \
@@ -159,7 +157,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "wrong-password",
+        name: CauseName::WrongPassword,
         patterns: &[r#"password authentication failed for user "{user}""#],
         explanation: "{upstream} has a different password for {user}, or no such role. {node} takes its password from \
             primary_conninfo, or else from its password file. If the role's password was changed, put the new one \
@@ -170,7 +168,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "no-password",
+        name: CauseName::NoPassword,
         patterns: &["no password supplied"],
         explanation: "{upstream} is asking for a password, and {node} has none for this user. A password file is \
             ignored unless its mode is 0600.",
@@ -181,7 +179,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "target-session-attrs",
+        name: CauseName::TargetSessionAttrs,
         patterns: &["failed: session is read-only", "failed: server is in hot standby mode", "failed: session is not read-only", "failed: server is not in hot standby mode"],
         explanation: "{node}'s primary_conninfo sets target_session_attrs, and {upstream} isn't the kind of server \
             that it asks for. In a cascade the upstream is a standby, so it is never writable. Remove that option, or \
@@ -191,21 +189,21 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "no-replication-attribute",
+        name: CauseName::NoReplicationAttribute,
         patterns: &["replication role to start walsender", "permission denied to start WAL sender"],
         explanation: "The role that {node} logs in with doesn't have the REPLICATION attribute.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} REPLICATION""#)],
         ..STREAMING
     },
     KnownError {
-        name: "no-login-attribute",
+        name: CauseName::NoLoginAttribute,
         patterns: &[r#"role "{user}" is not permitted to log in"#],
         explanation: "The role {user} doesn't have the LOGIN attribute. CREATE USER sets it, but CREATE ROLE doesn't.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} LOGIN""#)],
         ..STREAMING
     },
     KnownError {
-        name: "no-free-wal-sender",
+        name: CauseName::NoFreeWalSender,
         patterns: &["number of requested standby connections exceeds"],
         explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one. Raising \
             max_wal_senders needs a restart. Do the standbys first: a standby with a lower value than its upstream \
@@ -220,7 +218,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "connection-refused",
+        name: CauseName::ConnectionRefused,
         patterns: &["failed: Connection refused"],
         may_pass: true,
         explanation: "No server is listening on the host and port in {node}'s primary_conninfo.",
@@ -230,7 +228,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "unknown-host",
+        name: CauseName::UnknownHost,
         patterns: &["could not translate host name"],
         explanation: "{node} can't resolve the host name in its primary_conninfo.",
         remedy: Remedy::Repoint,
@@ -239,7 +237,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "conninfo-syntax",
+        name: CauseName::ConninfoSyntax,
         patterns: &["in connection info string", "invalid connection option"],
         explanation: "{node}'s primary_conninfo is not a valid connection string. It should look like host=… port=… \
             user=….",
@@ -249,7 +247,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "ssl-required",
+        name: CauseName::SslRequired,
         patterns: &["server does not support SSL"],
         explanation: "The sslmode in {node}'s primary_conninfo requires TLS, but {upstream} has ssl = off.",
         remedy: Remedy::Repoint,
@@ -260,7 +258,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // The WAL receiver connects, and gets no WAL.
     KnownError {
-        name: "slot-missing",
+        name: CauseName::SlotMissing,
         patterns: &[r#"replication slot "{slot}" does not exist"#],
         explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
             but pg_basebackup and pg_rewind copy that setting. The fix makes {node} use a slot of its own.",
@@ -270,7 +268,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "slot-active",
+        name: CauseName::SlotActive,
         patterns: &[r#"replication slot "{slot}" is active for PID"#],
         may_pass: true,
         explanation: "Another connection is using the slot {slot}. If that is another standby, {node} needs a slot of \
@@ -280,7 +278,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "slot-idle-timeout",
+        name: CauseName::SlotIdleTimeout,
         patterns: &[r#"can no longer access replication slot "{slot}"{_}idle_timeout"#],
         explanation: "{upstream} has invalidated the slot {slot}, because it was unused for longer than \
             idle_replication_slot_timeout. With a new slot, {node} can continue, unless {upstream} has removed its WAL \
@@ -292,7 +290,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "wal-removed",
+        name: CauseName::WalRemoved,
         patterns: &["has already been removed", "can no longer access replication slot"],
         explanation: "{upstream} has removed WAL that {node} still needs: no slot kept it, or the slot exceeded max_slot_wal_keep_size. Unless an \
             archive has that WAL, {node} needs a new base backup.",
@@ -302,7 +300,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "other-cluster",
+        name: CauseName::OtherCluster,
         patterns: &["database system identifier differs between the primary and standby"],
         explanation: "{node} and {upstream} come from different runs of initdb. A standby must begin as a base backup of its primary, \
             which also replaces {node}'s configuration files.",
@@ -312,7 +310,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "timeline-ahead",
+        name: CauseName::TimelineAhead,
         patterns: &["of the primary is behind recovery timeline"],
         explanation: "{node} is on a newer timeline than {upstream}: it was promoted, or has followed a server that was. It can't go back \
             without pg_rewind or a new base backup.",
@@ -322,7 +320,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "timeline-forked",
+        name: CauseName::TimelineForked,
         patterns: &["is not in this server's history"],
         notices: &["new timeline "],
         explanation: "{node} has WAL from after the point where {upstream}'s timeline forked off. It can't follow \
@@ -333,7 +331,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "standby-ahead",
+        name: CauseName::StandbyAhead,
         patterns: &["is ahead of the WAL flush position of this server"],
         may_pass: true,
         explanation: "{node} has more WAL than {upstream}. Unless {upstream} is a standby that is catching up, their histories differ.",
@@ -343,7 +341,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..STREAMING
     },
     KnownError {
-        name: "invalid-record",
+        name: CauseName::InvalidRecord,
         activity: Activity::Replay,
         notices: &["record with incorrect prev-link", "invalid resource manager ID", "incorrect resource manager data checksum"],
         may_pass: true,
@@ -357,16 +355,16 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // Recovery ends the server.
     KnownError {
-        name: "setting-below-primary",
+        name: CauseName::SettingBelowPrimary,
         patterns: &["DETAIL: {setting} = {_} is a lower setting than on the primary server, where its value was {value}."],
         explanation: "A standby's {setting} must be at least as high as its primary's. Raise it on the standbys first.",
         remedy: Remedy::ChangeSetting,
         commands: &[(Own, "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
-        lab_command: Some("raise {node}"),
+        lab_command: Some(LabFix::Raise),
         ..RUNNING
     },
     KnownError {
-        name: "timeline-not-a-child",
+        name: CauseName::TimelineNotAChild,
         patterns: &["requested timeline {timeline} is not a child of this server's history", "requested timeline {timeline} does not contain minimum recovery point"],
         explanation: "{node} has found the history file of a timeline that forked off before its own position. It can't follow that timeline \
             without pg_rewind or a new base backup.",
@@ -374,7 +372,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         commands: REBUILD,
         lab_command: REJOIN,
         in_a_restore: Some(&KnownError {
-            name: "timeline-not-a-child",
+            name: CauseName::TimelineNotAChild,
             explanation: "A restore follows the newest timeline in the archive, and that one forked off before \
                 {node}'s backup was taken: an earlier restore may have archived it. With `current`, {node} stays on \
                 the backup's timeline.",
@@ -385,7 +383,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "target-not-reached",
+        name: CauseName::TargetNotReached,
         patterns: &["recovery ended before configured recovery target was reached"],
         quotes_restore_command: true,
         explanation: "The WAL ends before the recovery target: the target is too late or misspelt, or a segment is \
@@ -396,7 +394,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "segment-wrong-size",
+        name: CauseName::SegmentWrongSize,
         patterns: &[r#"archive file "{file}" has wrong size"#],
         explanation: "restore_command returned a copy of {file} that isn't a whole segment. If the archived file is \
             complete, correct that command: it truncates the file or doesn't decompress it. Otherwise copy the whole \
@@ -407,7 +405,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "target-before-backup",
+        name: CauseName::TargetBeforeBackup,
         patterns: &["requested recovery stop point is before consistent recovery point"],
         explanation: "The recovery target is older than the end of the backup, and recovery only goes forward. Restore an older backup, or correct \
             the target. Don't just remove it: {node} would then replay everything, including what the target was meant to avoid.",
@@ -416,7 +414,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "several-targets",
+        name: CauseName::SeveralTargets,
         patterns: &["multiple recovery targets specified"],
         explanation: "{node}'s configuration files set more than one recovery target, but only one is allowed. Keep \
             the one you want. With no target, {node} would replay everything, including what a target was \
@@ -426,7 +424,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "shutdown-at-target",
+        name: CauseName::ShutdownAtTarget,
         notices: &["shutdown at recovery target"],
         explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down \
             there every time it starts. With `pause` and hot_standby, it stays at the target and can be read.",
@@ -435,7 +433,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "target-timeline-missing",
+        name: CauseName::TargetTimelineMissing,
         patterns: &["recovery target timeline {timeline} does not exist"],
         explanation: "recovery_target_timeline is {timeline}, but neither pg_wal nor the archive has that timeline's \
             history file.",
@@ -444,14 +442,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "restore-command-missing",
+        name: CauseName::RestoreCommandMissing,
         patterns: &["must specify {_}restore_command"],
         explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends in a promotion. For a standby, \
             the file is standby.signal.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "ls $PGDATA/*.signal")],
         in_a_restore: Some(&KnownError {
-            name: "restore-command-missing",
+            name: CauseName::RestoreCommandMissing,
             explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends \
                 in a promotion, so {node} will accept writes. For a standby, the file is standby.signal. The fix also \
                 turns off the copy's archiving and subscriptions, which would interfere with the primary's.",
@@ -465,7 +463,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "restore-command-fails",
+        name: CauseName::RestoreCommandFails,
         patterns: &[r#"could not restore file "{_}" from archive"#],
         quotes_restore_command: true,
         explanation: "restore_command wasn't found, couldn't be run or crashed, which aborts recovery. Correct it, and \
@@ -475,7 +473,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "recovery-conf",
+        name: CauseName::RecoveryConf,
         patterns: &[r#"using recovery command file "recovery.conf" is not supported"#],
         explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf. Move them there, \
             especially any recovery target, and leave out standby_mode. Then create recovery.signal for a restore, \
@@ -485,13 +483,13 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "checkpoint-missing",
+        name: CauseName::CheckpointMissing,
         patterns: &["could not locate required checkpoint record", "could not locate a valid checkpoint record", "required WAL directory"],
         explanation: "The WAL that {node} needs to start is not in pg_wal: it was deleted, or the backup was taken without it and no \
             restore_command finds it. Removing backup_label or running pg_resetwal would start {node} with damaged data.",
         quotes_restore_command: true,
         in_a_restore: Some(&KnownError {
-            name: "checkpoint-missing",
+            name: CauseName::CheckpointMissing,
             explanation: "The WAL that {node} needs to start is not in pg_wal, and no restore_command has fetched it. Compare that command \
                 with the archive's path and file names. If no archive has the segment, you need another backup, taken with its WAL. \
                 Removing backup_label or running pg_resetwal would start {node} with damaged data.",
@@ -507,7 +505,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // The postmaster doesn't start, or ends.
     KnownError {
-        name: "unknown-setting",
+        name: CauseName::UnknownSetting,
         patterns: &[r#"unrecognized configuration parameter "{setting}" in file "{file}" line {line}"#],
         explanation: "This version of PostgreSQL has no setting called {setting}. A reload only logs the error, but \
             the next start fails. The fix only disables the line, so if the name is misspelt or has been \
@@ -517,7 +515,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "settings-syntax",
+        name: CauseName::SettingsSyntax,
         patterns: &[r#"syntax error in file "{file}" line {line},"#],
         explanation: "Line {line} of the file is not of the form name = value. A value with spaces or special \
             characters needs single quotes. Correct the line, because removing it would lose that setting.",
@@ -526,7 +524,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "invalid-setting",
+        name: CauseName::InvalidSetting,
         patterns: &[r#"parameter "{setting}"{_}configuration file "{file}" contains errors"#],
         explanation: "The value of {setting} is invalid. A reload only logs the error, but the next start fails. Correct \
             the value instead of removing it, because the default may be less safe: without a synchronous rule, for \
@@ -536,7 +534,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "hba-syntax",
+        name: CauseName::HbaSyntax,
         patterns: &[r#"line {line} of configuration file "{file}"{_}could not load"#],
         explanation: "Line {line} of pg_hba.conf is invalid. A reload only logs the error and keeps the old rules, but \
             the next start fails. The fix only disables the line, so correct it instead if it has to admit or \
@@ -546,7 +544,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "wal-level-too-low",
+        name: CauseName::WalLevelTooLow,
         patterns: &["> 0) requires", "WAL archival cannot be enabled when", r#"" exists, but "#],
         explanation: "wal_level on {node} is too low for its WAL senders, for archiving or for one of its slots.",
         remedy: Remedy::ChangeSetting,
@@ -554,7 +552,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "library-name-empty",
+        name: CauseName::LibraryNameEmpty,
         sqlstate: Some("58P01"),
         patterns: &[r#"could not access file """#],
         explanation: "ALTER SYSTEM SET shared_preload_libraries = '' writes a list with one empty name. RESET would have emptied the list.",
@@ -563,7 +561,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "library-missing",
+        name: CauseName::LibraryMissing,
         sqlstate: Some("58P01"),
         patterns: &[r#"could not access file "{library}""#],
         explanation: "shared_preload_libraries names {library}, which isn't installed on {node}. Install it, or remove \
@@ -573,7 +571,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "data-directory-permissions",
+        name: CauseName::DataDirectoryPermissions,
         patterns: &["has invalid permissions"],
         explanation: "Other users have access to {node}'s data directory. PostgreSQL accepts only the modes 0700 and \
             0750.",
@@ -581,7 +579,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "port-in-use",
+        name: CauseName::PortInUse,
         patterns: &["could not bind {_}Address already in use"],
         explanation: "Another program is listening on {node}'s port, most likely another PostgreSQL server. Find it \
             and stop it.",
@@ -590,7 +588,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "lock-file-damaged",
+        name: CauseName::LockFileDamaged,
         patterns: &[r#"lock file "postmaster.pid" is empty"#, "bogus data in lock file"],
         explanation: "postmaster.pid is empty or damaged, which can happen when the machine crashes. Remove it only if \
             no server is running in that directory.",
@@ -598,7 +596,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "lock-file-removed",
+        name: CauseName::LockFileRemoved,
         notices: &["performing immediate shutdown because data directory lock file is invalid"],
         explanation: "postmaster.pid was removed or replaced while the server was running. PostgreSQL notices that \
             within a minute, and shuts down.",
@@ -606,7 +604,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
     KnownError {
-        name: "other-version",
+        name: CauseName::OtherVersion,
         patterns: &["database files are incompatible with server"],
         explanation: "{node}'s data directory and its binaries are from different major versions. A standby must run \
             the same major version as its primary.",
@@ -617,7 +615,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // The server runs, and refuses the lab or its clients.
     KnownError {
-        name: "hot-standby-off",
+        name: CauseName::HotStandbyOff,
         patterns: &["the database system is not accepting connections"],
         explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
         remedy: Remedy::ChangeSetting,
@@ -625,7 +623,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
-        name: "still-recovering",
+        name: CauseName::StillRecovering,
         patterns: &["the database system is starting up", "the database system is not yet accepting connections"],
         may_pass: true,
         explanation: "{node} will accept connections once recovery has reached a consistent state. It either has a lot \
@@ -635,7 +633,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
-        name: "hba-no-entry-for-clients",
+        name: CauseName::HbaNoEntryForClients,
         patterns: &["no pg_hba.conf entry for host"],
         explanation: "No line in {node}'s pg_hba.conf allows the lab or its clients to connect. The fix admits every \
             role with a password, from any address.",
@@ -645,7 +643,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
-        name: "read-only",
+        name: CauseName::ReadOnly,
         patterns: &["in a read-only transaction"],
         explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role. A \
             session keeps the value that its database or role had when it began. If someone has set it to keep writes \
@@ -659,18 +657,18 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
-        name: "clients-table-missing",
+        name: CauseName::ClientsTableMissing,
         patterns: &[r#"relation "replab.writes" does not exist"#],
         explanation: "The table that the lab's clients write to was dropped or renamed. Standbys replay that too.",
         remedy: Remedy::Inspect,
         commands: &[(Own, r"psql -c '\dt *.write*'")],
-        lab_command: Some("reset"),
+        lab_command: Some(LabFix::Reset),
         ..SERVING
     },
 
     // Replication makes a statement of the user's own client fail. The message alone must match one of these rows.
     KnownError {
-        name: "cancelled-by-vacuum",
+        name: CauseName::CancelledByVacuum,
         patterns: &["due to conflict with recovery{_}row versions that must be removed"],
         explanation: "The primary removed old rows that a query on {node} still needed, and replay waits at most \
             max_standby_streaming_delay for such a query. hot_standby_feedback = on makes the primary keep those rows, so its tables \
@@ -679,7 +677,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: "cancelled-by-lock",
+        name: CauseName::CancelledByLock,
         patterns: &["due to conflict with recovery{_}holding a relation lock"],
         explanation: "Replay needed an exclusive lock on a table that a transaction on {node} was reading. DDL takes such a lock, and so \
             does VACUUM when it truncates a table. hot_standby_feedback doesn't prevent that. Retry the query, or raise \
@@ -688,7 +686,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: "cancelled-by-replay",
+        name: CauseName::CancelledByReplay,
         patterns: &["due to conflict with recovery"],
         explanation: "A session on {node} was blocking replay, which waits at most max_standby_streaming_delay. Retry \
             the query, or raise that delay, which lets {node} fall behind.",
@@ -696,7 +694,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: "no-replica-identity",
+        name: CauseName::NoReplicaIdentity,
         sqlstate: Some("55000"),
         patterns: &[r#"table "{table}" because it does not have a replica identity"#],
         explanation: "{table} is published but has no key that a subscriber could use to find a row, so {node} refuses \
@@ -705,7 +703,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: "identity-not-published",
+        name: CauseName::IdentityNotPublished,
         sqlstate: Some("42P10"),
         patterns: &[r#"cannot update table "{table}""#, r#"cannot delete from table "{table}""#],
         explanation: "A publication doesn't match the replica identity of {table}, so {node} refuses UPDATE and \
@@ -714,7 +712,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: "wal-level-not-logical",
+        name: CauseName::WalLevelNotLogical,
         sqlstate: Some("55000"),
         patterns: &["logical decoding {_}requires {_}wal_level", "replication slots can only be used if {_}wal_level"],
         explanation: "{node}'s wal_level is too low for the slot that a client asked for. A subscriber needs \
@@ -723,7 +721,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..QUERYING
     },
     KnownError {
-        name: DUPLICATE_KEY_ON_SUBSCRIBER,
+        name: CauseName::DuplicateKeyOnSubscriber,
         sqlstate: Some("23505"),
         patterns: &["duplicate key value violates"],
         explanation: "A client's row has a key that already exists, and {node} has received rows by logical \
@@ -735,7 +733,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // The archiver.
     KnownError {
-        name: "archiver-ends",
+        name: CauseName::ArchiverEnds,
         patterns: &["FATAL: archive command "],
         explanation: "archive_command wasn't found, couldn't be run or crashed. That makes the archiver exit, and \
             pg_stat_archiver doesn't count it as a failure. {node} keeps its WAL, and starts a new archiver within \
@@ -746,7 +744,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..ARCHIVING
     },
     KnownError {
-        name: "archive-command-fails",
+        name: CauseName::ArchiveCommandFails,
         notices: &["archive command failed with exit code", "archive command was terminated"],
         explanation: "archive_command is failing, so {node} is keeping the segment and all later ones in pg_wal and \
             retrying every minute. The command's own output says why: its directory may be missing, full or not \
@@ -757,7 +755,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..ARCHIVING
     },
     KnownError {
-        name: "archive-command-missing",
+        name: CauseName::ArchiveCommandMissing,
         notices: &["archive_mode enabled, yet", r#""archive_mode" enabled, yet"#],
         explanation: "archive_mode is on but archive_command is empty, so {node} will keep all its WAL until you set a \
             command.",
@@ -768,7 +766,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
 
     // The workers of a subscription.
     KnownError {
-        name: "column-missing",
+        name: CauseName::ColumnMissing,
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" is missing replicated column{_}"{column}""#],
         explanation: "{table} has a column {column} on {upstream} but not on {node}: logical replication doesn't carry \
@@ -780,7 +778,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "table-missing",
+        name: CauseName::TableMissing,
         sqlstate: Some("55000"),
         patterns: &[r#"logical replication target relation "{table}" does not exist"#],
         explanation: "{upstream} publishes {table}, but {node} has no such table: logical replication doesn't carry \
@@ -793,7 +791,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "copy-not-permitted",
+        name: CauseName::CopyNotPermitted,
         patterns: &[r#"could not start initial contents copy for table "{table}": ERROR:  permission denied for table"#],
         explanation: "The subscription has to copy {table} first, but the role that it logs in with isn't allowed to \
             read that table on {upstream}.",
@@ -801,7 +799,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "publication-missing",
+        name: CauseName::PublicationMissing,
         patterns: &[r#"publication "{publication}" does not exist"#],
         explanation: "{upstream} decodes each change with the publications that existed when it was made, and {publication} didn't exist \
             then. So creating it afterwards doesn't help. Make sure that it exists in the right database. Then drop the subscription and \
@@ -811,7 +809,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "publisher-is-standby",
+        name: CauseName::PublisherIsStandby,
         patterns: &["logical decoding cannot be used while in recovery"],
         explanation: "{upstream} is a standby now, and its slots didn't move to the new primary. Point the \
             subscription there, with ALTER SUBSCRIPTION … CONNECTION. A new slot there would start from the current \
@@ -822,7 +820,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "replica-identity-missing",
+        name: CauseName::ReplicaIdentityMissing,
         sqlstate: Some("55000"),
         patterns: &[r#"target relation "{table}" has neither REPLICA IDENTITY index nor PRIMARY KEY"#],
         explanation: "{table} has no key on {node} to identify the row for an UPDATE or a DELETE. Give it the key that \
@@ -835,7 +833,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "replica-identity-differs",
+        name: CauseName::ReplicaIdentityDiffers,
         sqlstate: Some("55000"),
         patterns: &[r#"did not send replica identity column expected by the logical replication target relation "{table}""#],
         explanation: "{node} finds the rows of {table} by a column that isn't part of the replica identity on \
@@ -850,7 +848,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "duplicate-key-in-copy",
+        name: CauseName::DuplicateKeyInCopy,
         sqlstate: Some("23505"),
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
         explanation: "The subscription copies all rows of {table} first, but one of their keys already exists on \
@@ -863,7 +861,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "duplicate-key",
+        name: CauseName::DuplicateKey,
         sqlstate: Some("23505"),
         explanation: "{node} has a row of its own with the same key as a row from {upstream}. Give that row a \
             different key, or save and delete it: the worker then continues, and nothing else is lost. ALTER \
@@ -874,7 +872,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "not-null-violation",
+        name: CauseName::NotNullViolation,
         sqlstate: Some("23502"),
         patterns: &[r#"null value in column "{column}"{_}target relation "{table}""#],
         explanation: "{column} is NOT NULL on {node}, but a row from {upstream} has no value for it. If only {node} \
@@ -884,7 +882,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "check-violation",
+        name: CauseName::CheckViolation,
         sqlstate: Some("23514"),
         patterns: &[r#"violates check constraint "{constraint}"{_}target relation "{table}""#],
         explanation: "A row from {upstream} violates {table}'s constraint {constraint} on {node}. If it was changed on \
@@ -895,7 +893,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "function-search-path",
+        name: CauseName::FunctionSearchPath,
         patterns: &["does not exist{_}CONTEXT: {_}PL/pgSQL function {function} line"],
         explanation: "{function} runs on {node} for each incoming row, and can't find an object that it uses. A \
             subscription's workers have an empty search_path. So if that object exists, qualify it with its schema, or \
@@ -905,7 +903,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "no-free-worker",
+        name: CauseName::NoFreeWorker,
         notices: &["out of background worker slots", "out of logical replication worker slots"],
         explanation: "Each subscription needs a worker, and so does each table that is being copied. {node} has no \
             free workers. Raising the limits needs a restart. Do its standbys first: a standby with a \
@@ -920,7 +918,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "logical-slot-missing",
+        name: CauseName::LogicalSlotMissing,
         patterns: &[r#"replication slot "{slot}" does not exist"#],
         explanation: "{upstream} has no slot {slot}: it was dropped, or was left behind in a failover. A new slot \
             would start from the current position, so the changes in between would never reach {node}. To get them, \
@@ -930,7 +928,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..APPLY
     },
     KnownError {
-        name: "publisher-unreachable",
+        name: CauseName::PublisherUnreachable,
         patterns: &["could not connect to the publisher"],
         may_pass: true,
         explanation: "The worker can't log in to {upstream}. The end of the error says why. ALTER SUBSCRIPTION … \
