@@ -277,8 +277,9 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String
             )));
         };
 
-        variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([
+            // Leaving it out isn't enough, because the user's shell has it after `replab env`.
+            ("PGTARGETSESSIONATTRS".to_owned(), "any".to_owned()),
             ("PGHOST".to_owned(), host.to_owned()),
             ("PGPORT".to_owned(), port.to_owned()),
         ]);
