@@ -4,6 +4,7 @@ pub(crate) mod acked_wal;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod commit_cost;
+mod commit_rate;
 pub mod comparison;
 pub mod durability_guarantee;
 pub mod exam;

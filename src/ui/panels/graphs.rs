@@ -13,7 +13,6 @@ use replab_model::lessons::script::Script;
 use replab_model::vocabulary::time_axis::TimeAxis;
 use replab_model::{Lab, Model, NodeName, Stamp};
 
-use crate::panels::writes;
 use crate::screen::layout;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -279,7 +278,7 @@ fn throughput_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View)
         is_filled: true,
         ..data.series("", theme.good, &|point| Some(point.commits_per_s))
     };
-    let current_rate = metrics::format_rate(writes::commits_per_second(data.model));
+    let current_rate = metrics::format_rate(data.model.commit_rate());
     let format: fn(f64) -> String = |rate| {
         if rate < 10_000.0 {
             metrics::format_rate(rate)

@@ -19,23 +19,11 @@ use crate::view::View;
 use crate::widgets::rows::Shortfall;
 use crate::widgets::{self, draw_text_at};
 
-/// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
-const QUIET_MS: u64 = 2_000;
-
-/// Commits per second by the writer's last report; 0 when that is old.
-pub(crate) fn commits_per_second(model: Model) -> f64 {
-    let pulse = &model.writer.pulse;
-    if pulse.interval_us == 0 || model.shared.now.ms_since(model.writer.pulse_at) > QUIET_MS {
-        return 0.0;
-    }
-    pulse.commits as f64 * 1e6 / pulse.interval_us as f64
-}
-
 pub(crate) const RATE_UNIT: &str = " writes/s";
 
 /// "120 writes/s"
 pub(crate) fn describe_rate(model: Model) -> String {
-    metrics::format_rate(commits_per_second(model)).replacen("/s", RATE_UNIT, 1)
+    metrics::format_rate(model.commit_rate()).replacen("/s", RATE_UNIT, 1)
 }
 
 pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
@@ -144,7 +132,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     } else {
         format!(" · synchronous_commit {}", plan.level)
     };
-    let rate = metrics::format_rate(commits_per_second(model));
+    let rate = metrics::format_rate(model.commit_rate());
     let whole = format!(" now · {wanted} · {target}{mix}{level}");
 
     // If it would take a second line, the wanted rate and the commit level are left out.

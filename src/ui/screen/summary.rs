@@ -11,7 +11,6 @@ use replab_model::{LabStage, Model};
 
 use super::measured_effect;
 use super::outlook::Outlook;
-use crate::panels::writes;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
@@ -21,15 +20,20 @@ use crate::widgets;
 const LABELS: [(usize, [&str; 4]); 4] = [
     (
         110,
-        ["commit latency", "commits", "largest lag", "lost in a failover now"],
+        [
+            "commit latency",
+            "the lab's commits",
+            "largest lag",
+            "lost in a failover now",
+        ],
     ),
-    (78, ["latency", "commits", "max lag", "failover loss"]),
-    (60, ["latency", "rate", "lag", "at risk"]),
+    (78, ["latency", "lab commits", "max lag", "failover loss"]),
+    (60, ["latency", "lab rate", "lag", "at risk"]),
     (0, ["", "", "lag", "at risk"]),
 ];
 
 /// A value is padded to this many columns if there is space, so that the next one doesn't move whenever it changes.
-const VALUE_WIDTH: usize = 7;
+const VALUE_WIDTH: usize = 6;
 
 /// How many rows it needs on a screen of this size.
 pub(crate) fn needed_height(screen: Rect, model: Model, view: &View) -> u16 {
@@ -101,7 +105,7 @@ fn numbers_line(model: Model, outlook: Option<&Outlook>, width: usize, theme: &T
         Some(Latency::Blocked) => Value::new("blocked", theme.bad),
         None => Value::new("–", theme.dim),
     };
-    let rate = Value::new(&metrics::format_rate(writes::commits_per_second(model)), theme.strong);
+    let rate = Value::new(&metrics::format_rate(model.commit_rate()), theme.strong);
     let mut values = vec![latency, rate, largest_lag(model, theme)];
     match outlook {
         Some(outlook) => values.push(Value {
@@ -124,7 +128,8 @@ fn numbers_line(model: Model, outlook: Option<&Outlook>, width: usize, theme: &T
                 line.push_span(span!(theme.dim; " {label} "));
                 line.push_span(span!(value.style.bold(); "{:padding$} ", value.forms[form]));
             }
-            if line.width() <= width {
+            // The last blank needn't fit.
+            if line.width() <= width + 1 {
                 return line;
             }
         }

@@ -166,7 +166,7 @@ fn stale_data_is_grey() {
         "⠒",
         "clients 8",
     ];
-    let small = ["0/5A1BE78", "9.0 kB", "███", "1,204/s"];
+    let small = ["0/5A1BE78", "9.0 kB", "███", "1,266/s"];
 
     for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {
         let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view(), size));

@@ -242,7 +242,7 @@ impl Model<'_> {
     }
 
     /// Over a very slow link, commits wait for a long time too, but no longer than the previous ones did.
-    fn are_commits_blocked(self) -> bool {
+    pub(super) fn are_commits_blocked(self) -> bool {
         let Some(oldest_us) = self.blocked_commits().iter().map(|commit| commit.age_us).max() else {
             return false;
         };

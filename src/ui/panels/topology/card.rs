@@ -227,7 +227,7 @@ fn describe_write_load(model: Model, waiting_commits: usize) -> String {
             String::new()
         }
         // "0 writes/s" alone would not say why.
-        1.. if writes::commits_per_second(model) < 1.0 => metrics::plural(waiting_commits, "commit") + " waiting",
+        1.. if model.commit_rate() < 1.0 => metrics::plural(waiting_commits, "commit") + " waiting",
         _ => writes::describe_rate(model),
     }
 }
