@@ -227,7 +227,8 @@ impl LabSession {
         }
     }
 
-    /// A task's test waits for the learner's commands, and is repeated after them.
+    /// A task's test waits for the learner's commands, and is repeated after them. A sandbox's predictions allow for writes
+    /// from any open shell.
     fn report_shell_activity(&mut self, at: Stamp) {
         let activity = &self.context.shell_activity;
         let has_changed = activity.take_change();
@@ -237,6 +238,11 @@ impl LabSession {
             .lesson()
             .filter(|script| !script.experiments().is_empty())
         else {
+            let open_node = activity.open_node();
+            let is_news = has_changed || open_node.is_some() != self.lab.shared.other_writers.has_open_shell;
+            if is_news && self.lab.shared.script.is_none() {
+                self.record_and_apply_message(at, Msg::ShellActivity(open_node));
+            }
             return;
         };
 

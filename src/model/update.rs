@@ -6,7 +6,7 @@ use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
 use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
-use crate::cluster::primaries::subscription_status;
+use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
 use crate::cluster::work::{client_limit, comparison, read_routing, write_results};
 use crate::cluster::{fault_log, wording};
@@ -28,6 +28,7 @@ pub type Submitted = Result<Vec<OpId>, String>;
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     lab.advance_clock(at);
     let rate = MessageRate::of(&msg);
+    lab.shared.record_writes_of_commands();
 
     let effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
@@ -37,9 +38,16 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::Slept(_) => Vec::new(),
-        Msg::ShellOpened => playing::on_shell_opened(lab),
+        Msg::ShellOpened => {
+            lab.shared.record_other_writer();
+            playing::on_shell_opened(lab)
+        }
         Msg::ShellTyping => playing::on_shell_typing(lab),
-        Msg::ShellActivity(busy_shell) => playing::on_shell_activity(lab, busy_shell),
+        Msg::ShellActivity(busy_shell) => {
+            lab.shared.other_writers.has_open_shell = busy_shell.is_some();
+            lab.shared.record_other_writer();
+            playing::on_shell_activity(lab, busy_shell)
+        }
         Msg::Tested(run, result) => playing::on_test_result(lab, run, result),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
         Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
@@ -126,6 +134,7 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
     if rate != MessageRate::Writes {
         lab.share_node_faults();
         subscription_status::refresh_subscriptions(lab);
+        delivery::follow_deliveries(lab);
         effects.extend(lab.for_each_group(|model| {
             let command = subscription_status::repoint_subscriptions(model);
             command.map_or_else(Vec::new, |command| requests::run_lab_issued_command(model, command))

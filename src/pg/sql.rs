@@ -141,7 +141,7 @@ SELECT ARRAY(SELECT ROW(s.subname, (SELECT datname FROM pg_database d WHERE d.oi
         EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NULL AND w.received_lsn IS NOT NULL),
         EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NOT NULL),
         (SELECT sum(value::bigint) FROM jsonb_each_text(to_jsonb(pg_stat_get_subscription_stats(s.oid))) WHERE key LIKE '%error_count'),
-        'pg_' || s.oid)::text
+        'pg_' || s.oid, lower(s.subsynccommit) NOT IN ('off', 'local', 'false', 'no', '0'))::text
     FROM pg_subscription s)";
 
 /// A row if sessions on a primary have waited more than two seconds for a lock. It is about one process that blocks others:

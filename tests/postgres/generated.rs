@@ -25,6 +25,7 @@ const SIDECAR_ARGS: [&str; 2] = ["--relays", "sidecar"];
 pub fn generate(is_wanted: impl Fn(&str) -> bool) -> Vec<Test> {
     let mut tests = matrix_tests();
     tests.extend(seeded_tests());
+    tests.extend(crate::predictions::generate());
     tests.extend(crate::walk::generate());
     tests.extend(crate::recipes::in_use::generate());
     tests.extend(crate::causes::course::generate());

@@ -29,6 +29,7 @@ mod mismatches;
 mod oracle;
 mod patroni;
 mod pg;
+mod predictions;
 mod process_runtime;
 mod reads;
 mod recipes;

@@ -20,6 +20,8 @@ struct State {
     shells_opened: u64,
     /// The node of each busy shell, by the shell's number.
     busy: BTreeMap<u64, NodeName>,
+    /// The node of each open shell.
+    open: Vec<NodeName>,
     has_changed: bool,
     /// How often a terminal has got input, and how much of that `take_typing` has reported.
     inputs: u64,
@@ -30,6 +32,11 @@ impl ShellActivity {
     /// A node whose shell is running a command.
     pub fn busy_node(&self) -> Option<NodeName> {
         lock_ignoring_poison(&self.0).busy.values().next().cloned()
+    }
+
+    /// A node that has an open shell, whether or not that is busy.
+    pub fn open_node(&self) -> Option<NodeName> {
+        lock_ignoring_poison(&self.0).open.first().cloned()
     }
 
     /// Whether a command has begun or ended since the last call.
@@ -52,7 +59,8 @@ impl ShellActivity {
     pub fn follow(&self, node: NodeName, mut shell: Shell, spec: &ShellSpec) -> Shell {
         let has_terminal = spec.terminal.is_some();
         let is_command = !has_terminal || !spec.argv.is_empty();
-        let mut command = is_command.then(|| RunningCommand::new(self.clone(), node));
+        let mut command = is_command.then(|| RunningCommand::new(self.clone(), node.clone()));
+        lock_ignoring_poison(&self.0).open.push(node.clone());
 
         let (sender, mut receiver) = mpsc::channel(1);
         let input = std::mem::replace(&mut shell.input, sender);
@@ -65,6 +73,11 @@ impl ShellActivity {
                 }
                 // A shell that takes no more input may still be running.
                 let _ = input.send(next).await;
+            }
+
+            let open = &mut lock_ignoring_poison(&activity.0).open;
+            if let Some(index) = open.iter().position(|other| *other == node) {
+                open.remove(index);
             }
         });
         shell

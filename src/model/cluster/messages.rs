@@ -399,6 +399,7 @@ pub enum Msg {
     /// The user has opened a shell on a node. What is done there shows only in the samples.
     ShellOpened,
     /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.
+    /// Outside a lesson, any open shell counts as a command.
     ShellActivity(Option<NodeName>),
     /// During a task with a test, someone has typed in an interactive shell. Released versions sent `ShellActivity` instead.
     ShellTyping,

@@ -1,5 +1,6 @@
 //! Several primaries that get each other's writes by logical replication.
 
+pub mod delivery;
 pub mod row_changes;
 pub mod schema_change;
 pub mod shared_rows;

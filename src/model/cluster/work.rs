@@ -13,6 +13,7 @@ pub mod ledger;
 pub mod loss;
 pub(crate) mod missing_wal;
 pub mod node_rows;
+pub mod other_writers;
 pub(crate) mod read_routing;
 pub mod readers;
 mod reading_age;

@@ -38,10 +38,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
         Observation::Overloaded(is_overloaded) => model.shared.set_overloaded(is_overloaded),
         Observation::Engine(why) => record_engine_status(model, why),
         Observation::Relays(why) => record_relay_status(model, why),
-        Observation::Traffic(traffic) => {
-            model.shared.has_external_clients |= traffic.iter().any(|passed| passed.external);
-            model.shared.traffic = traffic;
-        }
+        Observation::Traffic(traffic) => model.shared.record_traffic(traffic),
         Observation::Node(name, NodeObservation::Sample(sample)) => return on_sample(model, &name, *sample),
         Observation::Node(name, NodeObservation::Unreachable(why)) => on_unreachable(model, &name, why),
         Observation::Node(name, NodeObservation::State(state)) => lifecycle::on_state_change(model, &name, state),

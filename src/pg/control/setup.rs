@@ -117,5 +117,6 @@ pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, Cont
         copies: row.next_bool()? == Some(true),
         errors: row.parse_next()?.unwrap_or_default(),
         origin: row.next_text()?,
+        waits_for_standbys: row.next_bool()? == Some(true),
     })
 }

@@ -46,9 +46,10 @@ impl Outlook {
                 node,
                 missing_writes,
                 may_lack_more,
+                has_other_writers,
                 missing_bytes,
             } => {
-                loss = describe_loss(model, missing_writes, may_lack_more, missing_bytes);
+                loss = describe_loss(missing_writes, may_lack_more, missing_bytes);
                 let who = if model.detector.auto.is_some() {
                     "the lab would"
                 } else {
@@ -57,15 +58,19 @@ impl Outlook {
                 let short = format!("{who} fail over to {node}");
 
                 let is_loss = missing_writes != 0 || may_lack_more;
-                if is_synchronous(model) && !is_loss {
-                    (
-                        [format!("{short}, which has every acknowledged write"), short],
-                        theme.good,
-                    )
+                let style = if is_loss { theme.warn } else { Style::new() };
+                let (rest, style) = if is_synchronous(model) && model.has_asynchronous_subscription() {
+                    ("but might lose other primaries' rows", style)
+                } else if is_loss || !is_synchronous(model) {
+                    ("but might lose the newest writes", style)
+                } else if has_other_writers {
+                    loss = ["none if synchronous", "none if sync"].map(str::to_owned);
+                    ("which has every synchronous commit", style)
                 } else {
-                    let style = if is_loss { theme.warn } else { Style::new() };
-                    ([format!("{short}, but might lose the newest writes"), short], style)
-                }
+                    loss = ["0 writes", "0"].map(str::to_owned);
+                    ("which has every acknowledged write", theme.good)
+                };
+                ([format!("{short}, {rest}"), short], style)
             }
         };
 
@@ -87,15 +92,17 @@ fn is_synchronous(model: Model) -> bool {
     level.waits_for_standbys() && model.write_target_rule().is_some_and(|rule| rule.is_on())
 }
 
-fn describe_loss(model: Model, writes: u64, may_lack_more: bool, bytes: u64) -> [String; 2] {
-    let sign = match (writes, may_lack_more) {
+fn describe_loss(writes: u64, may_lack_more: bool, bytes: u64) -> [String; 2] {
+    let count = metrics::format_count(writes);
+    match (writes, may_lack_more) {
         (0, true) => {
             let size = metrics::format_bytes(bytes);
-            return [format!("{size} of WAL"), size];
+            [format!("{size} of WAL"), size]
         }
-        (0, false) if is_synchronous(model) => "",
-        (_, true) => ">",
-        (_, false) => "~",
-    };
-    [metrics::plural(writes as usize, "write"), metrics::format_count(writes)].map(|count| format!("{sign}{count}"))
+        (_, true) => [format!("{count}+ writes"), format!("{count}+")],
+        (_, false) => [
+            format!("~{}", metrics::plural(writes as usize, "write")),
+            format!("~{count}"),
+        ],
+    }
 }

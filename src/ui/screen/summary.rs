@@ -137,7 +137,7 @@ fn numbers_line(model: Model, outlook: Option<&Outlook>, width: usize, theme: &T
     line
 }
 
-/// The lag of the slowest standby in bytes. A group without standbys has that of its slowest subscriber, as a time.
+/// The lag of the slowest standby or subscriber: in bytes, or as a time in a group without standbys.
 fn largest_lag(model: Model, theme: &Theme) -> Value {
     if model.primary_node().is_none_or(|primary| !primary.is_responding()) {
         return Value::unknown(theme);
@@ -150,6 +150,8 @@ fn largest_lag(model: Model, theme: &Theme) -> Value {
         let outgoing = subscriptions.filter(|status| Some(&status.from) == model.group_name.as_ref());
         lags = outgoing.map(|status| status.age_us).collect();
         format = metrics::format_micros;
+    } else {
+        lags.extend(model.subscriber_lags());
     }
 
     match lags.iter().max() {

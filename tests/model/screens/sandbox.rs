@@ -247,6 +247,7 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
         node: name("s2"),
         missing_writes: 350,
         may_lack_more: false,
+        has_other_writers: false,
         missing_bytes: 35_000,
     };
     assert_eq!(lab.model.first_group().takeover(), Some(expected));

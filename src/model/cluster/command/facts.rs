@@ -1,6 +1,7 @@
 //! Static properties of each command, independent of the cluster's state. Each family declares them in its own file.
 
 use crate::NodeName;
+use crate::cluster::command::{Command, LabCommand, ShellCommand, SubscriptionCommand};
 
 /// What a command does to the processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,5 +159,21 @@ impl CommandFacts {
                 self.effect_on(node),
                 Some(ProcessEffect::Terminates | ProcessEffect::IsRemoved)
             )
+    }
+}
+
+impl Command {
+    /// Whether it may commit changes that aren't in the ledger.
+    pub(crate) fn may_write_rows(&self) -> bool {
+        let command = self.split_group().1;
+        if let Self::SharedRows(command) = command {
+            return !command.facts().read_only;
+        }
+        matches!(
+            command,
+            Self::Lab(LabCommand::Sql(_))
+                | Self::Shell(ShellCommand::Run { .. })
+                | Self::Subscriptions(SubscriptionCommand::Ddl(_))
+        )
     }
 }

@@ -95,6 +95,9 @@ pub struct SampledSubscription {
     /// Its name in log lines, such as "pg_16412"; None in older recordings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// Whether its own `synchronous_commit` makes its commits wait for the server's synchronous standbys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_standbys: bool,
 }
 
 impl SampledSubscription {

@@ -12,11 +12,14 @@ pub enum Takeover {
     /// This standby would be promoted.
     By {
         node: NodeName,
-        /// Acknowledged writes of the lab's clients that it lacks: an estimate, see `work::acked_wal`.
+        /// Acknowledged writes of the lab's clients that it or another primary would never get: an estimate, see
+        /// `work::acked_wal`.
         missing_writes: u64,
         /// Whether it also lacks WAL with writes that weren't counted: those of an earlier primary, or of other
         /// programs.
         may_lack_more: bool,
+        /// Whether other sessions may be writing, which could have chosen a level that doesn't wait for a standby.
+        has_other_writers: bool,
         /// Bytes of WAL that it lacks, by the primary's last sample.
         missing_bytes: u64,
     },
@@ -103,18 +106,38 @@ impl Model<'_> {
             ElectionResult::NoStandby => None,
             ElectionResult::Wait { missing_standbys, .. } => Some(Takeover::WaitsFor(missing_standbys)),
             ElectionResult::Elected { node, loss_risk } => {
-                let winner_wal = answers.iter().find(|answer| answer.node == node)?.wal;
+                let reported_wal = answers.iter().find(|answer| answer.node == node)?.wal;
                 let has_guaranteed = loss_risk.is_none() && rule.as_ref().is_some_and(SyncRule::is_on);
-                let is_counted = self.ledger.acked_wal.covers(winner_wal) && !self.shared.has_external_clients;
-                let missing_writes = self.ledger.acked_wal.writes_after(winner_wal, has_guaranteed);
-                let may_lack_more = !is_counted && winner_wal < end;
-                Some(Takeover::By {
-                    node,
-                    missing_writes,
-                    may_lack_more,
-                    missing_bytes: end.bytes_ahead_of(winner_wal),
-                })
+                let winner = self.node(&node)?;
+                let position = reported_wal.max(own_position_before(winner, primary).unwrap_or_default());
+                Some(self.takeover_by(winner, position, end, has_guaranteed))
             }
         }
     }
+
+    /// The loss if this standby were promoted with the WAL up to `position`, while the primary's ends at `end`.
+    fn takeover_by(self, winner: &Node, position: Lsn, end: Lsn, has_guaranteed: bool) -> Takeover {
+        let wal = &self.ledger.acked_wal;
+        let is_counted = wal.covers(position) && !wal.has_uncounted_writes_after(position, has_guaranteed);
+        Takeover::By {
+            node: winner.name.clone(),
+            missing_writes: wal.writes_after(position, has_guaranteed) + self.writes_without_slot(winner, position),
+            may_lack_more: !is_counted && position < end,
+            has_other_writers: self.may_have_other_writers() || wal.has_local_uncounted_writes_after(position),
+            missing_bytes: end.bytes_ahead_of(position),
+        }
+    }
+}
+
+/// The WAL that a standby had by its own account when the primary was last sampled. Over a slow link, that is more than
+/// the primary has heard of. None if a promotion wouldn't replay all of it.
+fn own_position_before(standby: &Node, primary: &Node) -> Option<Lsn> {
+    let sample = standby
+        .sample
+        .as_ref()
+        .filter(|sample| sample.promotion_limit().is_none())?;
+    if standby.sampled_at <= primary.sampled_at {
+        return Some(sample.wal);
+    }
+    Some(standby.previous_position?.wal)
 }

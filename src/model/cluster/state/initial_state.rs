@@ -88,6 +88,7 @@ impl ModelMut<'_> {
         self.rejoins.clear();
         self.recovery = RecoveryLog::default();
         self.shared.copies = None;
+        self.shared.deliveries.clear();
         self.shared.exam = None;
         self.shared.shop = None;
         self.shared.comparisons.clear();

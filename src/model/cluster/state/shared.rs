@@ -13,11 +13,13 @@ use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
+use crate::cluster::primaries::delivery::Delivery;
 use crate::cluster::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Badge;
 use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
+use crate::cluster::work::other_writers::OtherWriters;
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
 use crate::lessons::script::Script;
@@ -88,6 +90,9 @@ pub struct Shared {
     /// The status of the subscriptions between groups that were created by hand. The lab only shows them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unplanned_status: Vec<SubscriptionStatus>,
+    /// What each subscription has confirmed to its publisher, by the subscription's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deliveries: BTreeMap<String, Delivery>,
     /// Two groups, and the last comparison of their copies.
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When `copies` was last compared.
@@ -107,6 +112,8 @@ pub struct Shared {
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
     pub has_external_clients: bool,
+    #[serde(default)]
+    pub other_writers: OtherWriters,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
     pub stall_ended_at: Option<Stamp>,
     /// Whether replab's own timers are firing late.

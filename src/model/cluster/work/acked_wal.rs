@@ -1,6 +1,7 @@
 //! Where in the primary's WAL the acknowledged writes are. A client doesn't receive the LSN of its commit, so the
 //! writes acknowledged between two samples of the primary are taken to be spread evenly over the WAL between them. Only
-//! `verify` counts exactly.
+//! `verify` counts exactly. The rows from other primaries are spread in the same way. Of anyone else's commits, the lab
+//! only knows the position before which they are.
 
 use std::collections::VecDeque;
 
@@ -16,8 +17,10 @@ const MAX_SPANS: usize = 480;
 struct WalSpan {
     start: Lsn,
     end: Lsn,
-    /// Writes acknowledged meanwhile.
+    /// Writes acknowledged meanwhile, to this group's clients or to other primaries.
     acked: u64,
+    /// Those of them that this group's clients wrote.
+    own: u64,
     /// Those of them that the present synchronous rule guarantees.
     guaranteed: u64,
 }
@@ -33,12 +36,41 @@ pub struct AckedWal {
     end: Option<Lsn>,
     /// Writes acknowledged since then.
     writes_since_sample: u64,
+    /// Rows from other primaries that were confirmed since then.
+    incoming_since_sample: u64,
+    /// Whether uncounted rows may have come with those.
+    has_uncounted_incoming: bool,
+    /// The end of the WAL that may have uncounted commits.
+    uncounted_end: Lsn,
+    /// The same for the commits of this server's own sessions, which are passed on to other primaries.
+    local_uncounted_end: Lsn,
+    /// The same for the commits that the present rule doesn't guarantee at the server's default level.
+    unguaranteed_end: Lsn,
+}
+
+/// What is known of the commits between two samples of the primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CommitsSinceSample {
+    /// How many writes of this group's clients are guaranteed.
+    pub guaranteed: u64,
+    /// Whether other sessions may have committed.
+    pub has_other_sessions: bool,
+    /// Whether those waited for a standby, unless they chose a weaker level.
+    pub sessions_wait: bool,
+    /// Whether the commits of all subscriptions waited for a standby.
+    pub subscriptions_wait: bool,
 }
 
 impl AckedWal {
     /// Counts acknowledged writes, until the next sample shows where they are.
     pub fn record_acks(&mut self, writes: u64) {
         self.writes_since_sample += writes;
+    }
+
+    /// Counts rows from another primary in the same way.
+    pub(crate) fn record_incoming(&mut self, rows: u64, may_have_other_rows: bool) {
+        self.incoming_since_sample += rows;
+        self.has_uncounted_incoming |= may_have_other_rows;
     }
 
     /// Forgets the writes since the last sample: another server acknowledged them.
@@ -51,20 +83,25 @@ impl AckedWal {
         for span in &mut self.spans {
             span.guaranteed = 0;
         }
+        self.unguaranteed_end = self.uncounted_end;
     }
 
-    /// Records a sample of the primary, whose WAL ends at `end`. `guaranteed` is how many of the writes since the last
-    /// sample were guaranteed. Every standby has the WAL up to `replicated`.
-    pub(crate) fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
+    /// Records a sample of the primary, whose WAL ends at `end`. Every standby and subscriber has the WAL up to
+    /// `replicated`.
+    pub(crate) fn record_sample(&mut self, end: Lsn, commits: CommitsSinceSample, replicated: Lsn) {
         let start = self.end.replace(end).unwrap_or(end);
-        let acked = std::mem::take(&mut self.writes_since_sample);
+        let own = std::mem::take(&mut self.writes_since_sample);
+        let incoming = std::mem::take(&mut self.incoming_since_sample);
         self.start.get_or_insert(end);
-        if acked > 0 {
+        self.record_uncounted_commits(end, commits);
+        if own + incoming > 0 {
+            let guaranteed_incoming = if commits.subscriptions_wait { incoming } else { 0 };
             self.spans.push_back(WalSpan {
                 start,
                 end,
-                acked,
-                guaranteed: guaranteed.min(acked),
+                acked: own + incoming,
+                own,
+                guaranteed: commits.guaranteed.min(own) + guaranteed_incoming,
             });
         }
 
@@ -78,29 +115,64 @@ impl AckedWal {
             let next = &mut self.spans[0];
             next.start = oldest.start;
             next.acked += oldest.acked;
+            next.own += oldest.own;
             next.guaranteed += oldest.guaranteed;
         }
     }
 
-    /// Whether all writes after this position were counted.
+    fn record_uncounted_commits(&mut self, end: Lsn, commits: CommitsSinceSample) {
+        let has_incoming = std::mem::take(&mut self.has_uncounted_incoming);
+        if commits.has_other_sessions {
+            self.local_uncounted_end = end;
+        }
+        if commits.has_other_sessions || has_incoming {
+            self.uncounted_end = end;
+        }
+        if (commits.has_other_sessions && !commits.sessions_wait) || (has_incoming && !commits.subscriptions_wait) {
+            self.unguaranteed_end = end;
+        }
+    }
+
+    /// Whether all writes of the lab's clients after this position were counted.
     pub fn covers(&self, position: Lsn) -> bool {
         self.start.is_some_and(|start| start <= position)
+    }
+
+    /// Whether the WAL after this position may have anyone else's commits. With `has_guaranteed`, those that waited
+    /// for a standby by default don't count.
+    pub(crate) fn has_uncounted_writes_after(&self, position: Lsn, has_guaranteed: bool) -> bool {
+        position
+            < if has_guaranteed {
+                self.unguaranteed_end
+            } else {
+                self.uncounted_end
+            }
+    }
+
+    pub(crate) fn has_local_uncounted_writes_after(&self, position: Lsn) -> bool {
+        position < self.local_uncounted_end
     }
 
     /// About how many acknowledged writes a standby lacks that has the WAL up to `position`. If it surely has the
     /// guaranteed writes (`has_guaranteed`), those aren't counted.
     pub(crate) fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
-        let missing = |span: &WalSpan| {
-            let writes = span.acked - if has_guaranteed { span.guaranteed } else { 0 };
+        self.sum_after(position, |span| {
+            span.acked - if has_guaranteed { span.guaranteed } else { 0 }
+        })
+    }
+
+    /// About how many writes of this group's clients are between two positions.
+    pub(crate) fn own_writes_between(&self, start: Lsn, end: Lsn) -> u64 {
+        let [after_start, after_end] = [start, end].map(|position| self.sum_after(position, |span| span.own));
+        after_start.saturating_sub(after_end)
+    }
+
+    fn sum_after(&self, position: Lsn, writes_in: impl Fn(&WalSpan) -> u64) -> u64 {
+        let mut sum = 0.0;
+        for span in self.spans.iter().rev().take_while(|span| span.end > position) {
             let share = span.end.bytes_ahead_of(position) as f64 / span.end.bytes_ahead_of(span.start).max(1) as f64;
-            writes as f64 * share.min(1.0)
-        };
-        self.spans
-            .iter()
-            .rev()
-            .take_while(|span| span.end > position)
-            .map(missing)
-            .sum::<f64>()
-            .round() as u64
+            sum += writes_in(span) as f64 * share.min(1.0);
+        }
+        sum.round() as u64
     }
 }

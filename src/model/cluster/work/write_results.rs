@@ -3,6 +3,7 @@
 use crate::cluster::failover::promotion::describe_split_brain;
 use crate::cluster::messages::{Effect, WriterPulse};
 use crate::cluster::nodes::sample::Role;
+use crate::cluster::work::acked_wal::CommitsSinceSample;
 use crate::cluster::work::history::{ChartPoint, StandbyLag};
 use crate::cluster::work::ledger::{Ack, IdRange};
 use crate::vocabulary::terms::CommitLevel;
@@ -78,6 +79,7 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
     };
 
     let rule = sample.settings.synchronous_standby_names.clone();
+    let default_level = sample.settings.synchronous_commit.parse::<CommitLevel>();
     let wal_end = sample.wal;
     let is_primary = sample.role == Role::Primary;
     let is_changing = model.view().active_commands().any(|command| command.facts().configures);
@@ -94,7 +96,18 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
         patroni.is_strict_in_force = patroni.keys.config.is_strict && patroni.keys.config.is_synchronous();
     }
 
-    record_wal_of_acked_writes(model, wal_end, are_guaranteed, is_same_rule);
+    let is_rule_in_force = is_same_rule && is_rule_reliable && !rule.is_empty();
+    let commits = CommitsSinceSample {
+        guaranteed: if are_guaranteed {
+            model.ledger.undecided_count()
+        } else {
+            0
+        },
+        has_other_sessions: model.view().may_have_other_writers(),
+        sessions_wait: is_rule_in_force && default_level.is_ok_and(CommitLevel::waits_for_standbys),
+        subscriptions_wait: is_rule_in_force && !model.view().has_asynchronous_subscription(),
+    };
+    record_wal_of_acked_writes(model, wal_end, commits, is_same_rule);
     let has_guaranteed_writes = model.ledger.resolve_guarantee(are_guaranteed);
     if is_primary {
         let mut rule_coverage = std::mem::take(&mut model.rule_coverage);
@@ -108,20 +121,18 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
 }
 
 /// Records that the writes acknowledged since the primary's last sample are in its WAL before `end`.
-fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bool, is_same_rule: bool) {
-    let guaranteed = if are_guaranteed {
-        model.ledger.undecided_count()
-    } else {
-        0
-    };
+fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, commits: CommitsSinceSample, is_same_rule: bool) {
     let standbys = model.nodes.iter().filter(|n| n.is_standby());
     let replicated = standbys
         .filter_map(|n| Some(n.sample.as_ref()?.wal))
+        .chain(model.view().confirmed_positions().map(|(_, position)| position))
         .min()
         .unwrap_or(end);
 
     let writes_to_primary = model.writer.plan.target == model.primary;
+    let has_uncounted_subscription = model.view().has_uncounted_subscription();
     let acked_wal = &mut model.group.ledger.acked_wal;
+    acked_wal.record_incoming(0, has_uncounted_subscription);
     if !writes_to_primary {
         acked_wal.discard_writes_since_sample();
     }
@@ -129,7 +140,7 @@ fn record_wal_of_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bo
         acked_wal.end_guarantees();
     }
 
-    acked_wal.record_sample(end, guaranteed, replicated);
+    acked_wal.record_sample(end, commits, replicated);
 }
 
 /// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it guarantees

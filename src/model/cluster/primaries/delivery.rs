@@ -1,0 +1,118 @@
+//! Follows what each subscriber has confirmed to its publisher's slot.
+//!
+//! A publisher never sends a confirmed change again. So the subscriber's group loses such a row if it fails over to a
+//! standby that doesn't have it yet, and a confirmed row that is missing will never arrive.
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::nodes::sample::SlotRow;
+use crate::cluster::primaries::subscriptions::SubscriptionStatus;
+use crate::{Lab, Lsn, Model, Node, NodeName};
+
+/// How far a subscription has come in the WAL of its current publisher.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    publisher: NodeName,
+    /// The slot's `confirmed_flush_lsn`.
+    confirmed: Lsn,
+}
+
+/// Updates all deliveries from the publishers' last samples.
+pub(crate) fn follow_deliveries(lab: &mut Lab) {
+    let mut earlier = std::mem::take(&mut lab.shared.deliveries);
+    for index in 0..lab.shared.subscriptions.len() {
+        let plan = &lab.shared.subscriptions[index];
+        let name = plan.name();
+        if let Some(from) = lab.group_index_by_name(&plan.from)
+            && let Some(to) = lab.group_index_by_name(&plan.to)
+            && let Some(delivery) = follow_delivery(lab, &name, [from, to], earlier.remove(&name))
+        {
+            lab.shared.deliveries.insert(name, delivery);
+        }
+    }
+}
+
+/// Adds the newly confirmed rows to the subscriber's writes. None while the publishing group's primary has no such slot.
+fn follow_delivery(lab: &mut Lab, name: &str, [from, to]: [usize; 2], earlier: Option<Delivery>) -> Option<Delivery> {
+    let source = lab.group_at(from);
+    let publisher = source.group.primary_node().filter(|node| node.is_primary())?;
+    let confirmed = slot_named(publisher, name)?.confirmed?;
+    let Some(mut delivery) = earlier.filter(|delivery| delivery.publisher == publisher.name) else {
+        return Some(Delivery {
+            publisher: publisher.name.clone(),
+            confirmed,
+        });
+    };
+
+    let before = std::mem::replace(&mut delivery.confirmed, confirmed);
+    if confirmed > before {
+        let rows = source.ledger.acked_wal.own_writes_between(before, confirmed);
+        let may_have_other_rows = source.ledger.acked_wal.has_local_uncounted_writes_after(before);
+        lab.groups[to]
+            .ledger
+            .acked_wal
+            .record_incoming(rows, may_have_other_rows);
+    }
+    Some(delivery)
+}
+
+fn slot_named<'a>(node: &'a Node, name: &str) -> Option<&'a SlotRow> {
+    node.sample.as_ref()?.slots.iter().find(|slot| slot.name == name)
+}
+
+impl<'a> Model<'a> {
+    /// The subscriptions of other groups to this one.
+    fn outgoing_subscriptions(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
+        let all = self.shared.subscription_status.iter();
+        all.filter(move |status| Some(&status.from) == self.group_name.as_ref())
+    }
+
+    /// The position that each of those subscriptions has confirmed, with its name.
+    pub(crate) fn confirmed_positions(self) -> impl Iterator<Item = (String, Lsn)> {
+        self.outgoing_subscriptions().filter_map(move |status| {
+            let name = status.name();
+            let confirmed = self.shared.deliveries.get(&name)?.confirmed;
+            Some((name, confirmed))
+        })
+    }
+
+    /// For each other group that subscribes, the bytes of the primary's WAL that it hasn't received; None if unknown.
+    pub fn subscriber_lags(self) -> impl Iterator<Item = Option<u64>> {
+        self.outgoing_subscriptions().map(move |status| {
+            let primary = self.primary_node()?;
+            let slot = slot_named(primary, &status.name())?;
+            let sender = primary.senders().find(|row| Some(row.pid) == slot.pid);
+            let received = sender.and_then(|row| row.write).max(slot.confirmed)?;
+            Some(primary.sample.as_ref()?.wal.bytes_ahead_of(received))
+        })
+    }
+
+    /// About how many of the writes up to `position` another primary would never get if this standby were promoted,
+    /// because the standby has no copy of that subscription's slot.
+    pub(crate) fn writes_without_slot(self, standby: &Node, position: Lsn) -> u64 {
+        let has_copy = |name: &str| slot_named(standby, name).is_some_and(|slot| slot.copy == Some(true));
+        let without_copy = self.confirmed_positions().filter(|(name, _)| !has_copy(name));
+        let oldest = without_copy.map(|(_, confirmed)| confirmed).min();
+        oldest.map_or(0, |confirmed| {
+            self.ledger.acked_wal.own_writes_between(confirmed, position)
+        })
+    }
+
+    /// Whether the primary has a subscription whose commits don't wait for a standby, which is the default.
+    pub fn has_asynchronous_subscription(self) -> bool {
+        let mut subscriptions = self.primary_node().into_iter().flat_map(Node::subscriptions);
+        subscriptions.any(|row| row.enabled && !row.waits_for_standbys)
+    }
+
+    /// Whether rows may arrive that no other group's ledger accounts for.
+    pub(crate) fn has_uncounted_subscription(self) -> bool {
+        let is_counted = |name: &str| {
+            self.shared
+                .subscriptions
+                .iter()
+                .any(|plan| !plan.forwards && plan.name() == name)
+        };
+        let mut subscriptions = self.primary_node().into_iter().flat_map(Node::subscriptions);
+        subscriptions.any(|row| row.enabled && !is_counted(&row.name))
+    }
+}
