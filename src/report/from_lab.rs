@@ -82,6 +82,7 @@ impl Report {
             report.verdict = verification.verdict.word().into();
             report.findings = verification.findings();
             report.losses = verification.describe_losses();
+            report.undelivered.clone_from(&verification.undelivered);
             report.writes.lost = verification.lost;
             report.lost_ids = verification.lost_ids.clone();
             report.writes.stranded = verification.stranded;
@@ -124,6 +125,11 @@ impl Report {
         faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
         faults.dedup();
 
+        // Both groups of a pair list its rows.
+        let mut undelivered = concat_groups(&groups, |r| &r.undelivered);
+        undelivered.sort();
+        undelivered.dedup();
+
         let mut handovers = concat_groups(&groups, |r| &r.handovers);
         handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
 
@@ -148,6 +154,7 @@ impl Report {
             rejoins: concat_groups(&groups, |r| &r.rejoins),
             nodes: concat_groups(&groups, |r| &r.nodes),
             sides: concat_groups(&groups, |r| &r.sides),
+            undelivered,
             faults,
             handovers,
             group: None,

@@ -18,6 +18,7 @@ mod timeline;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
 use replab_model::cluster::failover::handover::PhaseTimes;
+use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::work::comparison::ComparisonTable;
 use replab_model::cluster::work::ledger::WriteIds;
 use replab_model::diagnosis::status::NodeStatus;
@@ -67,6 +68,9 @@ pub struct Report {
     /// The losses at the last reading, in words.
     #[serde(default)]
     pub losses: String,
+    /// The rows that one primary had at the last reading, and that will never reach another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undelivered: Vec<UndeliveredRows>,
     /// All faults, oldest first.
     #[serde(default)]
     pub faults: Vec<FaultReport>,

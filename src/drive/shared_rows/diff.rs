@@ -214,6 +214,10 @@ impl Comparison<'_> {
                 self.result.identical += identical;
                 self.result.differing += rows.len() as u64;
                 self.result.changing += changing;
+                for (_, of_a, of_b) in &rows {
+                    self.result.missing[0] += u64::from(of_a.is_none());
+                    self.result.missing[1] += u64::from(of_b.is_none());
+                }
                 if !rows.is_empty() {
                     diff.differing_keys
                         .push((part, rows.into_iter().map(|(key, ..)| key).collect()));

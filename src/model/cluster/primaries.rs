@@ -2,6 +2,7 @@
 
 pub mod delivery;
 pub mod row_changes;
+pub mod row_gaps;
 pub mod schema_change;
 pub mod shared_rows;
 pub(crate) mod subscription_status;

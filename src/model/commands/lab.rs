@@ -7,7 +7,7 @@ use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sql_result::{SqlResult, summarize_result};
 use crate::cluster::nodes::topology::lab_identity_text;
 use crate::cluster::primaries::row_changes;
-use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_union};
+use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_difference, ids_union};
 use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use crate::commands::checks::require_node;
@@ -204,6 +204,17 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
     if has_subscriptions {
         verification.acked = ids_union(&ledger.acked, &ledger.warned);
         verification.foreign = foreign;
+        let own_rows = model.primary.as_ref().and_then(|name| reading.nodes.get(name)?.rows());
+        verification.own_rows = own_rows.cloned().unwrap_or_default();
+        // Subscribers already get a commit that is still waiting for a standby, and that is invisible here.
+        let ended = if model.view().has_blocked_commits() {
+            verification.acked.clone()
+        } else {
+            ids_union(&verification.acked, &ledger.unknown)
+        };
+        if model.timelines.len() > 1 {
+            verification.absent_rows = ids_difference(&ended, &verification.own_rows);
+        }
     }
 
     // Until a promotion is complete it is unknown which history counts.
@@ -271,7 +282,7 @@ fn describe_verdict(model: Model) -> (Tone, String) {
     };
 
     let tone = match verification.verdict {
-        Verdict::Sound if verification.is_healthy() => Tone::Good,
+        Verdict::Sound if verification.is_healthy() && !model.has_row_gap() => Tone::Good,
         Verdict::Sound => Tone::Warn,
         Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };

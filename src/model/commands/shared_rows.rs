@@ -16,13 +16,24 @@ use crate::commands::subscriptions::subscribed_primaries;
 use crate::{Model, ModelMut};
 
 impl SharedRowsCommand {
-    /// The table whose rows it is about.
-    pub(crate) fn table_name(&self) -> &str {
-        let named = match self {
+    fn named_tables(&self) -> Option<&str> {
+        match self {
             Self::Diff { table, .. } | Self::Resolve { table, .. } => table.as_deref(),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => None,
+        }
+    }
+
+    /// The group whose rows a `resolve` replaces.
+    fn replaced_group(&self) -> Option<&GroupName> {
+        let Self::Resolve { sides, keep, .. } = self else {
+            return None;
         };
-        match named {
+        sides.iter().find(|side| *side != keep)
+    }
+
+    /// The table whose rows it is about.
+    pub(crate) fn table_name(&self) -> &str {
+        match self.named_tables() {
             Some(ALL_TABLES) => "all published tables",
             named => named.unwrap_or(ITEMS),
         }
@@ -73,10 +84,9 @@ impl CommandHandler for SharedRowsCommand {
 
     fn confirmation_warning(&self, _: Model) -> String {
         let [a, b] = self.named_groups();
-        let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
-        let other = if keep == a { b } else { a };
+        let other = self.replaced_group().unwrap_or(b);
         format!(
-            "If a row in {} differs between {a} and {b}, {other}'s version will be discarded.",
+            "If a row in {} differs between {a} and {b}, {other}'s version will be discarded. So will any row that only {other} has.",
             self.table_name()
         )
     }
@@ -110,6 +120,12 @@ impl CommandHandler for SharedRowsCommand {
         if let Some(copies) = diff_result_of(ended.outcome) {
             model.shared.copies = Some((self.named_groups().clone(), copies.clone()));
             model.shared.compared_at = model.shared.now;
+            let sides = self.named_groups().each_ref();
+            if self.named_tables() == Some(ALL_TABLES) {
+                model.shared.record_full_diff(sides, copies, self.replaced_group());
+            } else if self.replaced_group().is_some() {
+                model.shared.record_partial_repair(sides);
+            }
         }
 
         if let OpOutput::Diffed(copies) = ended.outcome
@@ -132,7 +148,7 @@ impl CommandHandler for SharedRowsCommand {
         Vec::new()
     }
 
-    fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         let [a, b] = self.named_groups();
         match (self, ended.outcome) {
             (Self::Conflict(kind, _), OpOutput::ConflictMade(outcome)) => {
@@ -156,7 +172,14 @@ impl CommandHandler for SharedRowsCommand {
                 } else {
                     Tone::Warn
                 };
-                (tone, format!("in {}, {}", self.table_name(), copies.describe([a, b])))
+                let text = format!("in {}, {}", self.table_name(), copies.describe([a, b]));
+                if copies.has_converged() && model.shared.row_gaps.iter().any(|gap| gap.is_between([a, b])) {
+                    return (
+                        Tone::Warn,
+                        format!("{text}. Other tables may differ: `diff {a} {b} all` compares them"),
+                    );
+                }
+                (tone, text)
             }
             _ => (Tone::Plain, format!("{self}: done")),
         }

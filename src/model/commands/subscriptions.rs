@@ -109,9 +109,16 @@ impl CommandHandler for SubscriptionCommand {
             }
         }
 
-        let OpOutput::Reconnected { moved, .. } = ended.outcome else {
+        let OpOutput::Reconnected { moved, new_slots, .. } = ended.outcome else {
             return Vec::new();
         };
+        // Even after a switchover, a new slot leaves out what a subscriber hadn't received.
+        if let Some(group) = &model.group.group_name
+            && !new_slots.is_empty()
+            && !model.view().has_row_gap()
+        {
+            model.shared.suspect_gaps(group, None);
+        }
 
         for subscription in moved {
             if let Some(status) = model
@@ -445,6 +452,12 @@ fn describe_reconnect(model: Model, new_slots: &[GroupName], missed: &[(String, 
     }
 
     let moved = format!("{node} is the primary of {group} now, and the subscriptions use {node}");
+    if new_slots.is_empty() && model.has_row_gap() {
+        return (
+            Tone::Warn,
+            format!("{moved}. The primaries' rows may differ now; `verify` counts what is missing where"),
+        );
+    }
     if new_slots.is_empty() {
         return (Tone::Good, format!("{moved}; `verify` counts what has not arrived"));
     }

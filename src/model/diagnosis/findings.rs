@@ -32,6 +32,8 @@ pub enum Subject<'a> {
     Subscription(&'a SampledSubscription),
     /// A planned subscription to this publisher that doesn't exist.
     MissingSubscription(&'a NodeName),
+    /// The rows that it shares with this primary of another group.
+    SharedRows(&'a NodeName),
     Slot(&'a SlotRow),
     Xmin(&'a XminHolder),
     Segment(Segment),
@@ -187,6 +189,7 @@ impl<'a> Finding<'a> {
             Subject::Subscription(row) => row.key(),
             Subject::Segment(segment) => format!("segment {segment}"),
             Subject::MissingSubscription(publisher) => format!("publisher {publisher}"),
+            Subject::SharedRows(other) => format!("rows of {other}"),
             Subject::Slot(row) => format!("slot {}", row.name),
             Subject::Xmin(holder) => format!("xmin {}", holder.name()),
         }
@@ -195,7 +198,7 @@ impl<'a> Finding<'a> {
     /// The name of its subscription, slot or WAL sender.
     fn subject_name(&self) -> &str {
         match self.subject {
-            Subject::Node | Subject::Segment(_) | Subject::MissingSubscription(_) => "",
+            Subject::Node | Subject::Segment(_) | Subject::MissingSubscription(_) | Subject::SharedRows(_) => "",
             Subject::Subscription(row) => &row.name,
             Subject::Slot(row) => &row.name,
             Subject::Xmin(holder) => holder.name(),

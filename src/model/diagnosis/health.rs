@@ -13,6 +13,7 @@ mod coverage;
 mod failover;
 mod fetching;
 mod retention;
+mod row_gaps;
 mod safeguards;
 mod server;
 mod shutdown;
@@ -92,6 +93,7 @@ impl<'a> Model<'a> {
             self.check_commits(node, &mut found);
             self.check_archiver(node, &mut found);
             self.check_subscriptions(node, &mut found);
+            self.check_row_gaps(node, &mut found);
             self.check_subscription_loop(node, &mut found);
             self.check_retention(node, &mut found);
             server::check_copies(node, &mut found);
@@ -132,6 +134,8 @@ impl<'a> Model<'a> {
         if !self.shared.hides_faults() {
             findings.retain(|finding| self.needs_badge(finding));
         }
+        // Both primaries have this finding.
+        findings.retain(|finding| finding.symptom != Symptom::RowsDiffer || Some(&finding.node.name) < finding.peer);
         let badge = |finding: &Finding| Badge {
             group: self.number,
             level: finding.symptom.level(),

@@ -161,7 +161,7 @@ fn describe_new_cause(model: Model, finding: &Finding, record: &mut OngoingSympt
 /// Whether the journal has logged the event with which a finding began, and that says all there is to say.
 fn has_own_event(finding: &Finding) -> bool {
     if finding.subject != Subject::Node {
-        return false;
+        return matches!(finding.subject, Subject::SharedRows(_));
     }
 
     if let Cause::ClientError(why) = finding.cause {

@@ -128,6 +128,12 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         (importance, subscription)
     });
 
+    // On a busy machine, `verify` ends long after it was asked for.
+    let read_at = model
+        .verification
+        .as_ref()
+        .map(|reading| reading.at)
+        .unwrap_or_default();
     let (visible, shortfall) = rows::lay_out(buf, widgets::skip_top_rows(area, 1), ranked, (1, 0), theme);
     for (subscription, row) in visible {
         let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
@@ -140,7 +146,7 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
                 .age_us
                 .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
             match subscription.missing {
-                Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
+                Some((at, n)) if model.shared.now.ms_since(at.max(read_at)) < LIVE_MS => marked(n, theme.warn),
                 Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.format_elapsed()),
                 _ => Span::raw("?"),
             },

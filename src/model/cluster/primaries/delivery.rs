@@ -5,9 +5,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::command::Command;
 use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
-use crate::{Lab, Lsn, Model, Node, NodeName};
+use crate::cluster::work::ledger::{WriteIds, ids_union};
+use crate::cluster::work::other_writers::WAL_WRITER_MS;
+use crate::{Lab, Lsn, Model, Node, NodeName, Stamp};
 
 /// How far a subscription has come in the WAL of its current publisher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +18,52 @@ pub struct Delivery {
     publisher: NodeName,
     /// The slot's `confirmed_flush_lsn`.
     confirmed: Lsn,
+    /// The publisher's writes that it won't send again.
+    pub(super) passed: WritesUntil,
+    /// What replaces `passed`, once the subscriber has confirmed `next_end`.
+    next: WritesUntil,
+    /// A position in the WAL after all of `next`; None until a sample has shown one.
+    next_end: Option<Lsn>,
+}
+
+/// The writes of a group's clients that had ended without an error at some time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WritesUntil {
+    pub at: Stamp,
+    pub ids: WriteIds,
+}
+
+impl WritesUntil {
+    fn now(source: Model) -> Self {
+        let ledger = &source.ledger;
+        Self {
+            at: source.shared.now,
+            ids: ids_union(&ids_union(&ledger.acked, &ledger.warned), &ledger.unknown),
+        }
+    }
+}
+
+impl Delivery {
+    fn advance(&mut self, source: Model, publisher: &Node) {
+        let delay_ms = if source.ledger.had_unflushed_commits {
+            WAL_WRITER_MS
+        } else {
+            0
+        };
+        if self.next_end.is_none()
+            && publisher
+                .sample_started_at()
+                .is_some_and(|at| at.ms_since(self.next.at) > delay_ms)
+        {
+            self.next_end = publisher.sample.as_ref().map(|sample| sample.wal);
+        }
+
+        // A reading may not have seen what is confirmed while it runs.
+        let is_being_read = source.shared.ops.values().any(|op| op.command == Some(Command::VERIFY));
+        if !is_being_read && self.next_end.take_if(|end| *end <= self.confirmed).is_some() {
+            self.passed = std::mem::replace(&mut self.next, WritesUntil::now(source));
+        }
+    }
 }
 
 /// Updates all deliveries from the publishers' last samples.
@@ -41,10 +90,14 @@ fn follow_delivery(lab: &mut Lab, name: &str, [from, to]: [usize; 2], earlier: O
         return Some(Delivery {
             publisher: publisher.name.clone(),
             confirmed,
+            passed: WritesUntil::default(),
+            next: WritesUntil::now(source),
+            next_end: None,
         });
     };
 
     let before = std::mem::replace(&mut delivery.confirmed, confirmed);
+    delivery.advance(source, publisher);
     if confirmed > before {
         let rows = source.ledger.acked_wal.own_writes_between(before, confirmed);
         let may_have_other_rows = source.ledger.acked_wal.has_local_uncounted_writes_after(before);
@@ -67,7 +120,13 @@ impl<'a> Model<'a> {
         all.filter(move |status| Some(&status.from) == self.group_name.as_ref())
     }
 
-    /// The position that each of those subscriptions has confirmed, with its name.
+    pub(super) fn delivery_to(self, subscriber: Model) -> Option<&'a Delivery> {
+        let mut outgoing = self.outgoing_subscriptions();
+        let status = outgoing.find(|status| Some(&status.to) == subscriber.group_name.as_ref())?;
+        self.shared.deliveries.get(&status.name())
+    }
+
+    /// The position that each outgoing subscription has confirmed, with its name.
     pub(crate) fn confirmed_positions(self) -> impl Iterator<Item = (String, Lsn)> {
         self.outgoing_subscriptions().filter_map(move |status| {
             let name = status.name();
@@ -87,15 +146,12 @@ impl<'a> Model<'a> {
         })
     }
 
-    /// About how many of the writes up to `position` another primary would never get if this standby were promoted,
-    /// because the standby has no copy of that subscription's slot.
-    pub(crate) fn writes_without_slot(self, standby: &Node, position: Lsn) -> u64 {
+    /// The position after which another primary would miss rows if this standby were promoted, because the standby has
+    /// no copy of that subscription's slot.
+    pub(crate) fn oldest_position_without_slot(self, standby: &Node) -> Option<Lsn> {
         let has_copy = |name: &str| slot_named(standby, name).is_some_and(|slot| slot.copy == Some(true));
         let without_copy = self.confirmed_positions().filter(|(name, _)| !has_copy(name));
-        let oldest = without_copy.map(|(_, confirmed)| confirmed).min();
-        oldest.map_or(0, |confirmed| {
-            self.ledger.acked_wal.own_writes_between(confirmed, position)
-        })
+        without_copy.map(|(_, confirmed)| confirmed).min()
     }
 
     /// Whether the primary has a subscription whose commits don't wait for a standby, which is the default.

@@ -120,6 +120,9 @@ pub struct DiffResult {
     pub differences: Vec<RowDifference>,
     /// How many rows differ.
     pub differing: u64,
+    /// How many of those each side doesn't have at all. Only counted if the command names its tables.
+    #[serde(default)]
+    pub missing: [u64; 2],
     /// Rows that change too often to be compared.
     #[serde(default)]
     #[serde(rename = "moving")]
@@ -232,7 +235,7 @@ impl DiffResult {
                     count_with_noun(self.identical, "row")
                 ),
                 n => unknown(&format!(
-                    "rows are still changing ({n}). `pause by {a}` and `pause by {b}`, then `diff` again"
+                    "rows are still changing ({n}). Pause every group's clients, as with `pause by {a}`, then `diff` again"
                 )),
             },
             [false, false] => unknown("neither has what the other wrote"),

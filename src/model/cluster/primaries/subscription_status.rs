@@ -1,13 +1,15 @@
 //! The status of the subscriptions between groups, updated after each message that may have changed it.
 
 use crate::cluster::command::{Command, SubscriptionCommand};
+use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::subscribers;
 use crate::cluster::nodes::topology::{GroupName, Subscription};
+use crate::cluster::primaries::row_gaps;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::cluster::replication::status::HEARTBEAT_WARMUP_MS;
-use crate::cluster::work::ledger::{count, ids_difference};
+use crate::cluster::work::ledger::{count, ids_difference, ids_union};
 use crate::vocabulary::text::count_with_noun;
 use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
 
@@ -42,9 +44,7 @@ pub fn refresh_subscriptions(lab: &mut Lab) {
         .collect();
 
     if lab.shared.stage == LabStage::Live {
-        for status in &statuses {
-            report_missing_writes(lab, status);
-        }
+        report_new_readings(lab, &statuses);
     }
 
     lab.shared.subscription_status = statuses;
@@ -57,12 +57,37 @@ fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a
         .find(|status| status.from == *from && status.to == *to)
 }
 
-fn report_missing_writes(lab: &mut Lab, status: &SubscriptionStatus) {
-    if let Some(old) = last_status(lab, &status.from, &status.to)
-        && let Some((tone, text)) = missing_writes_message(old, status)
-    {
-        lab.shared.log(EntryKind::Subscription, tone, text);
+/// Reports what a new `verify` has found: first the writes in transit, and then those that will never arrive.
+fn report_new_readings(lab: &mut Lab, statuses: &[SubscriptionStatus]) {
+    let mut pairs = Vec::new();
+    for status in statuses {
+        let SubscriptionStatus { from, to, missing, .. } = status;
+        if missing.is_none() || last_status(lab, from, to).is_none_or(|old| old.missing == *missing) {
+            continue;
+        }
+
+        if let Some(writes @ 1..) = count_writes_in_transit(lab, status) {
+            let writes = count_with_noun(writes, "acknowledged write");
+            let text = format!("{writes} from {from} had not yet reached {to} when {to} was read");
+            lab.shared.log(EntryKind::Subscription, Tone::Warn, text);
+        }
+        if !pairs.contains(&[to, from]) {
+            pairs.push([from, to]);
+        }
     }
+
+    for pair in pairs {
+        row_gaps::record_reading(lab, pair);
+    }
+}
+
+fn count_writes_in_transit(lab: &Lab, status: &SubscriptionStatus) -> Option<u64> {
+    let from = lab.group_at(lab.group_index_by_name(&status.from)?);
+    let to = lab.group_at(lab.group_index_by_name(&status.to)?);
+    let sent = from.verification.as_ref()?;
+    let absent = ids_difference(&sent.acked, &to.verification.as_ref()?.foreign);
+    let gone = ids_union(&sent.lost_ids, &row_gaps::skipped_writes(from, to).unwrap_or_default());
+    Some(count(&ids_difference(&absent, &gone)))
 }
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it
@@ -114,7 +139,20 @@ pub fn repoint_subscriptions(group: &mut ModelMut) -> Option<Command> {
         }
     }
 
+    if let Some(name) = &group_name
+        && !has_switched_over(group.view())
+    {
+        group.shared.suspect_gaps(name, Some(name));
+    }
     Some(SubscriptionCommand::Reconnect.into())
+}
+
+/// Whether the group's primary took over in a switchover, so that it has all of its predecessor's rows.
+fn has_switched_over(group: Model) -> bool {
+    group.handovers.last().is_some_and(|last| {
+        let promotions = group.timelines.iter().filter(|timeline| timeline.at >= last.started_at);
+        last.kind == HandoverKind::Switchover && last.new == group.primary && promotions.count() <= 1
+    })
 }
 
 /// The present status of a planned subscription, from the subscriber's last sample and its log. None while a group has
@@ -270,20 +308,4 @@ fn forwarding_subscriptions<'a>(
     subscriptions
         .iter()
         .filter(move |plan| plan.forwards && plan.from == *from)
-}
-
-/// The sentence about writes that hadn't arrived, if a new reading has found any.
-fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
-    let (_, missing) = new.missing?;
-    if missing == 0 || new.missing == old.missing {
-        return None;
-    }
-
-    let from = &new.from;
-    let to = &new.to;
-    let writes = count_with_noun(missing, "acknowledged write");
-    Some((
-        Tone::Warn,
-        format!("{writes} from {from} had not reached {to} when {to} was read"),
-    ))
 }

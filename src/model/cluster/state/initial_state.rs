@@ -89,6 +89,8 @@ impl ModelMut<'_> {
         self.recovery = RecoveryLog::default();
         self.shared.copies = None;
         self.shared.deliveries.clear();
+        self.shared.row_gaps.clear();
+        self.shared.other_writers.last_active_at = None;
         self.shared.exam = None;
         self.shared.shop = None;
         self.shared.comparisons.clear();

@@ -14,6 +14,7 @@ use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
 use crate::cluster::primaries::delivery::Delivery;
+use crate::cluster::primaries::row_gaps::RowGap;
 use crate::cluster::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Badge;
@@ -93,6 +94,8 @@ pub struct Shared {
     /// What each subscription has confirmed to its publisher, by the subscription's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deliveries: BTreeMap<String, Delivery>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_gaps: Vec<RowGap>,
     /// Two groups, and the last comparison of their copies.
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When `copies` was last compared.

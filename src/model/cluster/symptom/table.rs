@@ -15,6 +15,8 @@ const RETRIED_MS: u64 = 6_000;
 pub const SHOW_WAITS: &str = r#"psql -c "SELECT pid, backend_type, application_name, state, wait_event, pg_blocking_pids(pid), xact_start FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Activity' AND state IS DISTINCT FROM 'idle'""#;
 pub const SHOW_SUBSCRIPTIONS: &str = r#"psql -x -c "SELECT subname, pid, received_lsn, last_msg_receipt_time FROM pg_stat_subscription" -c "SELECT * FROM pg_stat_subscription_stats""#;
 pub const SHOW_MEMBERS: &str = "patronictl list";
+const COUNT_WRITES: &str =
+    r#"psql -c "SELECT count(*) FROM replab.writes" -c "SELECT subname, subsynccommit FROM pg_subscription""#;
 const SHOW_STATE: &str = "pg_isready; pg_controldata | grep state";
 const SHOW_TIMELINE: &str =
     r#"psql -c "SELECT pg_is_in_recovery(), timeline_id, redo_lsn FROM pg_control_checkpoint()""#;
@@ -589,5 +591,23 @@ symptoms! {
         end: None,
         inspect: SHOW_SLOTS,
         when: "no standby is streaming, and a failover slot's subscriber has changes that none of them has",
+    }
+    RowsMayDiffer = "rows may differ" {
+        level: Warning,
+        questions: &[Rows],
+        grace_ms: 0,
+        summary: "the rows on {node} and {peer} may differ",
+        end: None,
+        inspect: COUNT_WRITES,
+        when: "one of [several primaries](#a-failover-among-several-primaries) has failed over, and their rows haven't been compared since",
+    }
+    RowsMissing = "rows missing" {
+        level: Warning,
+        questions: &[Rows],
+        grace_ms: 0,
+        summary: "{node} is missing rows that {peer} has",
+        end: None,
+        inspect: COUNT_WRITES,
+        when: "`verify` or `diff` has found rows on another primary that will never arrive",
     }
 }

@@ -31,10 +31,23 @@ impl Verification {
             parts.push((LossSeverity::Missing, text));
         }
 
+        // The worst news comes first, because the end may be cut off.
+        let mut differences = self.describe_differences_between_primaries();
         if self.lost == 0 {
+            let severity = if differences.is_empty() {
+                LossSeverity::Intact
+            } else {
+                LossSeverity::Info
+            };
+            parts.append(&mut differences);
+            let whose = if self.foreign.is_empty() {
+                "the lab's"
+            } else {
+                "this group's"
+            };
             parts.push((
-                LossSeverity::Intact,
-                format!("every acknowledged write from the lab's clients is on {primary}"),
+                severity,
+                format!("every acknowledged write from {whose} clients is on {primary}"),
             ));
         }
 
@@ -74,6 +87,7 @@ impl Verification {
             ));
         }
 
+        parts.extend(differences);
         if let Some(wal) = &self.missing_wal {
             parts.push((LossSeverity::Missing, wal.describe(primary)));
         }
@@ -89,6 +103,16 @@ impl Verification {
             ));
         }
         parts
+    }
+
+    fn describe_differences_between_primaries(&self) -> Vec<(LossSeverity, String)> {
+        if self.undelivered.is_empty() && self.primaries_may_differ {
+            return vec![(LossSeverity::Missing, "the primaries' rows may differ".to_owned())];
+        }
+        self.undelivered
+            .iter()
+            .map(|rows| (LossSeverity::Missing, rows.describe()))
+            .collect()
     }
 
     fn describe_unknown_outcomes(&self) -> Option<String> {
@@ -107,12 +131,14 @@ impl Verification {
     fn describe_missing_writes(&self, primary: &NodeName, count: u64) -> (LossSeverity, String) {
         let writes = format_acked_write_count(count);
         let are = singular_or_plural(count, "is", "are");
+        // Another group's primary may have them.
+        let scope = if self.foreign.is_empty() { "" } else { " in this group" };
         if self.count_writes_on_no_node().is_some() {
-            return (LossSeverity::Lost, format!("{writes} {are} lost"));
+            return (LossSeverity::Lost, format!("{writes} {are} lost{scope}"));
         }
 
         let elsewhere = match joined(&self.unread, " and ").as_str() {
-            "" => ", nor on any other node".to_owned(),
+            "" => format!(", nor on any other node{scope}"),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
 

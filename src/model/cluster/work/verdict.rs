@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::primaries::row_changes::WriterChanges;
+use crate::cluster::primaries::row_gaps::UndeliveredRows;
 use crate::cluster::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
 use crate::cluster::work::missing_wal::MissingWal;
 use crate::cluster::work::node_rows::{ClusterReading, NodeReading};
@@ -114,6 +115,18 @@ pub struct Verification {
     pub acked: WriteIds,
     /// The rows on the primary that came from other groups.
     pub foreign: WriteIds,
+    /// The rows of this group's clients on the primary, if other groups get them.
+    #[serde(default)]
+    pub own_rows: WriteIds,
+    /// Their writes that the primary lacks, but that another group may have got before a failover.
+    #[serde(default)]
+    pub absent_rows: WriteIds,
+    /// How the primary differs from the other groups' for good. It doesn't affect the verdict.
+    #[serde(default)]
+    pub undelivered: Vec<UndeliveredRows>,
+    /// Whether a difference from another group is known, or hasn't been ruled out since a failover.
+    #[serde(default)]
+    pub primaries_may_differ: bool,
     /// The changes of shared rows that the primary has; None if it couldn't say.
     pub written: Option<Vec<WriterChanges>>,
     /// WAL of the old primary that the primary lacks, if programs wrote there whose writes aren't in the ledger.

@@ -375,6 +375,14 @@ impl<'a> Model<'a> {
         let Some(([one, other], result)) = &self.shared.copies else {
             return Diagnosis::default();
         };
+        if let Some(gap) = self.gap_of_last_diff()
+            && let Some(diagnosis) = self.explain_gap(gap)
+        {
+            return Diagnosis {
+                cause: CauseName::RowsDiffer,
+                ..diagnosis
+            };
+        }
 
         let text = format!(
             "`diff {one} {other}` found the difference at {}, after all changes had arrived. Replication doesn't \

@@ -1,0 +1,230 @@
+//! Rows that one primary has and another will never get.
+//!
+//! A [`RowGap`] begins when a group fails over, or when `verify` finds such rows. `verify` counts those of the lab's
+//! clients, and `diff` those of all published tables. The gap ends when `diff` or `resolve` finds all tables equal. A
+//! `verify` is enough if only the lab's clients had written before the failover.
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::journal::{EntryKind, Tone};
+use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::primaries::shared_rows::DiffResult;
+use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection};
+use crate::cluster::work::verdict::Verification;
+use crate::vocabulary::text::count_with_noun;
+use crate::{Lab, Model, NodeName, Shared, Stamp};
+
+/// A known or possible difference between the primaries of two groups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowGap {
+    pub sides: [GroupName; 2],
+    /// The group whose failover it follows from.
+    pub failed_over: Option<GroupName>,
+    since: Stamp,
+    /// How many of the other's rows each side is known to lack.
+    pub missing: [u64; 2],
+    /// The comparison of all tables that has confirmed it.
+    pub diff: Option<DiffResult>,
+    /// Whether rows may differ that `verify` doesn't read.
+    needs_diff: bool,
+}
+
+impl RowGap {
+    fn new(sides: [&GroupName; 2], since: Stamp) -> Self {
+        Self {
+            sides: sides.map(Clone::clone),
+            failed_over: None,
+            since,
+            missing: [0; 2],
+            diff: None,
+            needs_diff: false,
+        }
+    }
+
+    pub(crate) fn is_between(&self, groups: [&GroupName; 2]) -> bool {
+        groups.iter().all(|group| self.sides.contains(group))
+    }
+}
+
+/// Rows of the lab's clients that a `verify` found on one primary, and that will never reach another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UndeliveredRows {
+    pub present_on: NodeName,
+    pub missing_on: NodeName,
+    pub rows: u64,
+}
+
+impl UndeliveredRows {
+    pub(crate) fn describe(&self) -> String {
+        let rows = count_with_noun(self.rows, "row");
+        format!("{rows} on {} will never reach {}", self.present_on, self.missing_on)
+    }
+}
+
+impl Shared {
+    /// The gaps between groups that are meant to have each other's rows. One is kept during a `leave`.
+    pub(crate) fn current_gaps(&self) -> impl Iterator<Item = &RowGap> {
+        self.row_gaps.iter().filter(|gap| self.are_linked(gap.sides.each_ref()))
+    }
+
+    fn take_gap(&mut self, groups: [&GroupName; 2]) -> Option<RowGap> {
+        let index = self.row_gaps.iter().position(|gap| gap.is_between(groups))?;
+        Some(self.row_gaps.remove(index))
+    }
+
+    fn has_subscription(&self, from: &GroupName, to: &GroupName) -> bool {
+        self.subscriptions
+            .iter()
+            .any(|plan| plan.from == *from && plan.to == *to)
+    }
+
+    /// Whether either group gets the other's writes.
+    fn are_linked(&self, [a, b]: [&GroupName; 2]) -> bool {
+        self.has_subscription(a, b) || self.has_subscription(b, a)
+    }
+
+    /// Whether each gets the other's writes, as `diff` and `resolve` require.
+    pub(crate) fn exchange_writes(&self, [a, b]: [&GroupName; 2]) -> bool {
+        self.has_subscription(a, b) && self.has_subscription(b, a)
+    }
+
+    /// Whether both groups get every other group's rows without delay. Otherwise, `diff` takes a third group's rows in
+    /// transit for a difference, and after a `resolve` they would arrive as duplicates.
+    pub(crate) fn are_up_to_date(&self, groups: [&GroupName; 2]) -> bool {
+        let mut incoming = self
+            .subscription_status
+            .iter()
+            .filter(|status| groups.contains(&&status.to));
+        incoming.all(|status| {
+            let [from, to] = [&status.publisher, &status.subscriber].map(|node| node.clone().into());
+            let is_held_up = if groups.contains(&&status.from) {
+                self.links.is_cut(&from, &to)
+            } else {
+                self.links.has_fault(&from, &to)
+            };
+            status.state.is_healthy() && !is_held_up
+        })
+    }
+
+    /// Forgets how much two groups differ, because some of their tables have been repaired.
+    pub(crate) fn record_partial_repair(&mut self, groups: [&GroupName; 2]) {
+        for gap in self.row_gaps.iter_mut().filter(|gap| gap.is_between(groups)) {
+            gap.missing = [0; 2];
+            gap.needs_diff |= gap.diff.take().is_some();
+        }
+    }
+
+    /// Records that a group's rows may now differ from those of the groups that it exchanges writes with.
+    pub(crate) fn suspect_gaps(&mut self, group: &GroupName, failed_over: Option<&GroupName>) {
+        for other in self.group_names.clone() {
+            if self.are_linked([group, &other]) {
+                self.take_gap([group, &other]);
+                self.row_gaps.push(RowGap {
+                    failed_over: failed_over.cloned(),
+                    needs_diff: self.other_writers.last_active_at.is_some() && self.exchange_writes([group, &other]),
+                    ..RowGap::new([group, &other], self.now)
+                });
+            }
+        }
+    }
+
+    /// Records a comparison of all published tables. `replaced` is the side whose rows a `resolve` has just changed.
+    pub(crate) fn record_full_diff(&mut self, sides: [&GroupName; 2], diff: &DiffResult, replaced: Option<&GroupName>) {
+        let Some(mut gap) = self.take_gap(sides) else { return };
+        // The repair isn't replicated, so a third primary still has what this side had before.
+        if let Some(replaced) = replaced {
+            self.suspect_gaps(replaced, gap.failed_over.as_ref());
+            self.take_gap(sides);
+        }
+
+        gap.diff = None;
+        if diff.has_diverged() && self.are_up_to_date(sides) {
+            gap.sides = sides.map(Clone::clone);
+            gap.missing = diff.missing;
+            gap.diff = Some(diff.clone());
+        }
+        if !diff.has_converged() {
+            self.row_gaps.push(gap);
+        }
+    }
+}
+
+impl Model<'_> {
+    /// Whether this group's rows differ from another's, or may.
+    pub(crate) fn has_row_gap(self) -> bool {
+        let mut sides = self.shared.current_gaps().flat_map(|gap| &gap.sides);
+        sides.any(|side| Some(side) == self.group_name.as_ref())
+    }
+}
+
+/// The writes of `from` that `to` has confirmed, or that were never sent to it, and that only `from` has.
+pub(super) fn skipped_writes(from: Model, to: Model) -> Option<WriteIds> {
+    let passed = &from.delivery_to(to)?.passed.ids;
+    let absent = ids_difference(
+        &from.verification.as_ref()?.own_rows,
+        &to.verification.as_ref()?.foreign,
+    );
+    Some(ids_intersection(&absent, passed))
+}
+
+/// The rows on `holder` that `other` will never get: the holder's own, and those that the other has lost in a failover.
+fn undelivered_rows(holder: Model, other: Model) -> Option<UndeliveredRows> {
+    let is_read = |reading: &&Verification| reading.evaluated;
+    let of_holder = holder.group.verification.as_ref().filter(is_read)?;
+    let of_other = other.group.verification.as_ref().filter(is_read)?;
+    let lost = ids_intersection(&of_other.absent_rows, &of_holder.foreign);
+    Some(UndeliveredRows {
+        present_on: of_holder.primary.clone()?,
+        missing_on: of_other.primary.clone()?,
+        rows: count(&lost) + count(&skipped_writes(holder, other).unwrap_or_default()),
+    })
+}
+
+/// Compares two groups that a `verify` has just read, and adds the result to both verdicts.
+pub(super) fn record_reading(lab: &mut Lab, mut names: [&GroupName; 2]) {
+    // The advice mustn't depend on which group was read first.
+    names.sort();
+    let [Some(first), Some(second)] = names.map(|name| lab.group_index_by_name(name)) else {
+        return;
+    };
+    let [a, b] = [first, second].map(|number| lab.group_at(number));
+    let (Some(on_a), Some(on_b)) = (undelivered_rows(b, a), undelivered_rows(a, b)) else {
+        return;
+    };
+    let deliveries = [a.delivery_to(b), b.delivery_to(a)].into_iter().flatten();
+    let complete_until = deliveries.map(|delivery| delivery.passed.at).min();
+
+    let has_hidden_rows = a.has_blocked_commits() || b.has_blocked_commits();
+
+    let shared = &mut lab.shared;
+    let missing = [on_a.rows, on_b.rows];
+    let gap = match shared.take_gap(names) {
+        Some(gap) if gap.diff.is_some() => Some(gap),
+        Some(gap) if gap.needs_diff || has_hidden_rows || complete_until < Some(gap.since) || missing != [0; 2] => {
+            Some(RowGap {
+                sides: names.map(Clone::clone),
+                missing,
+                ..gap
+            })
+        }
+        None if missing != [0; 2] => Some(RowGap {
+            missing,
+            ..RowGap::new(names, complete_until.unwrap_or_default())
+        }),
+        _ => None,
+    };
+    let may_differ = gap.is_some();
+    shared.row_gaps.extend(gap);
+
+    let undelivered: Vec<_> = [on_a, on_b].into_iter().filter(|rows| rows.rows > 0).collect();
+    for rows in &undelivered {
+        let text = format!("{}; `why` shows the cause and the repair", rows.describe());
+        shared.log(EntryKind::Subscription, Tone::Warn, text);
+    }
+    for number in [first, second] {
+        if let Some(verification) = &mut lab.groups[number].verification {
+            verification.undelivered.extend_from_slice(&undelivered);
+            verification.primaries_may_differ |= may_differ;
+        }
+    }
+}

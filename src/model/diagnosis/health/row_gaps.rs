@@ -1,0 +1,143 @@
+//! Do the primaries still have the same rows, after one of their groups has failed over?
+
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::SharedRowsCommand;
+use crate::cluster::primaries::row_gaps::{RowGap, UndeliveredRows};
+use crate::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult};
+use crate::cluster::symptom::Symptom;
+use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::findings::{Finding, Subject};
+use crate::vocabulary::text::count_with_noun;
+use crate::{Model, Node, NodeName};
+
+impl<'a> Model<'a> {
+    pub(super) fn check_row_gaps(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        // That one is listed as a problem.
+        let compared = self.gap_of_last_diff();
+        for gap in self.shared.current_gaps().filter(|gap| Some(*gap) != compared) {
+            found.extend(self.finding_for_gap(node, gap));
+        }
+    }
+
+    pub(super) fn gap_of_last_diff(self) -> Option<&'a RowGap> {
+        let (sides, diff) = self.shared.copies.as_ref()?;
+        self.shared
+            .row_gaps
+            .iter()
+            .find(|gap| gap.sides == *sides && gap.diff.as_ref() == Some(diff))
+    }
+
+    fn primaries_of(self, gap: &RowGap) -> Option<[&'a NodeName; 2]> {
+        let [one, other] = gap.sides.each_ref().map(|group| self.shared.primaries.get(group));
+        Some([one?, other?])
+    }
+
+    fn finding_for_gap(self, node: &'a Node, gap: &RowGap) -> Option<Finding<'a>> {
+        let primaries = self.primaries_of(gap)?;
+        let side = primaries.iter().position(|name| **name == node.name)?;
+        let symptom = if gap.missing[side] > 0 {
+            Symptom::RowsMissing
+        } else if gap.missing == [0; 2] && side == 0 {
+            Symptom::RowsMayDiffer
+        } else {
+            return None;
+        };
+
+        let other = primaries[1 - side];
+        Some(Finding {
+            node,
+            symptom,
+            subject: Subject::SharedRows(other),
+            peer: Some(other),
+            cause: self.explain_gap(gap)?.into(),
+        })
+    }
+
+    /// None while one of the groups has no primary.
+    pub(super) fn explain_gap(self, gap: &RowGap) -> Option<Diagnosis> {
+        let primaries = self.primaries_of(gap)?;
+        let mut diagnosis = match &gap.failed_over {
+            Some(group) => explained(
+                CauseName::GroupFailover,
+                format!(
+                    "Group {group} has failed over. A subscription has its own synchronous_commit, which is off by \
+                     default. Unless that is on and there is a synchronous rule, a primary confirms incoming rows \
+                     before its standby has them, and they aren't sent again. The old primary may also have sent out \
+                     rows that its standby never got."
+                ),
+            ),
+            None => explained(
+                CauseName::RowsNotSent,
+                "A publisher doesn't send a transaction that was skipped, or that is older than the subscription's slot.",
+            ),
+        };
+        for side in [0, 1].into_iter().filter(|side| gap.missing[*side] > 0) {
+            let rows = UndeliveredRows {
+                missing_on: primaries[side].clone(),
+                present_on: primaries[1 - side].clone(),
+                rows: gap.missing[side],
+            };
+            diagnosis.evidence.push(rows.describe());
+        }
+
+        let sides = gap.sides.each_ref();
+        if !self.shared.exchange_writes(sides) {
+            diagnosis.explanation += " `verify` counts the missing rows. Copy them by hand, and then run it again.";
+            return Some(diagnosis);
+        }
+        if !self.shared.are_up_to_date(sides) {
+            diagnosis.explanation +=
+                " Heal their links and repair their subscriptions before you compare them with `diff`.";
+            return Some(diagnosis);
+        }
+
+        let (command, advice) = match &gap.diff {
+            Some(diff) => advise_resolve(gap, diff, primaries),
+            None => advise_diff(gap),
+        };
+        diagnosis.explanation += &advice;
+        Some(diagnosis.in_the_lab(Some(command)))
+    }
+}
+
+fn advise_diff(gap: &RowGap) -> (SharedRowsCommand, String) {
+    let diff = SharedRowsCommand::Diff {
+        sides: gap.sides.clone(),
+        table: Some(ALL_TABLES.to_owned()),
+    };
+    let text = format!(
+        " `resolve` keeps one side, and discards the rows that only the other has, so look at them with `{diff}` first."
+    );
+    (diff, text)
+}
+
+/// Keeps the side with more rows, or else the one with the first name. With a fixed order like this, repairing one pair
+/// after another ends with equal copies.
+fn advise_resolve(gap: &RowGap, diff: &DiffResult, primaries: [&NodeName; 2]) -> (SharedRowsCommand, String) {
+    let kept = usize::from((diff.missing[1], &gap.sides[1]) < (diff.missing[0], &gap.sides[0]));
+    let resolve = SharedRowsCommand::Resolve {
+        sides: gap.sides.clone(),
+        keep: gap.sides[kept].clone(),
+        table: Some(ALL_TABLES.to_owned()),
+    };
+
+    let replaced = primaries[1 - kept];
+    let discarded = diff.missing[kept];
+    let changed = diff.differing.saturating_sub(diff.missing.iter().sum());
+    let cost = if diff.is_incomplete || diff.changing > 0 {
+        format!("every row and every change that only {replaced} has; `diff` couldn't count them all")
+    } else if discarded + changed == 0 {
+        format!("nothing, because {} has all of {replaced}'s rows", primaries[kept])
+    } else {
+        let rows = count_with_noun(discarded, "row");
+        let versions = if changed > 0 {
+            format!(", and its version of {changed} more")
+        } else {
+            String::new()
+        };
+        format!("{rows} that only {replaced} has{versions}, so save what you need first")
+    };
+    let text =
+        format!(" According to the last `diff`, a repair would discard {cost}. `{resolve}` makes the copies equal.");
+    (resolve, text)
+}
