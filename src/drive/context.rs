@@ -253,7 +253,7 @@ impl Context {
     /// A node's sample, with its addresses resolved; None if it doesn't answer.
     pub(super) async fn read_sample(&self, node: &NodeName) -> Option<Sample> {
         let mut sample = self.control_connection(node).ok()?.sample().await.ok()?;
-        self.cluster.addresses.resolve(&mut sample);
+        self.cluster.addresses.resolve(node, &mut sample);
         Some(sample)
     }
 

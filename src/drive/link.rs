@@ -109,7 +109,7 @@ pub async fn prepare_link_to_upstream(lab: &Context, standby: &NodeName, upstrea
         match lab.runtime.relay_site_and_host().await {
             Ok((site, host)) => {
                 let port = ensure_relay_port(lab, replication_link_ends(standby, upstream), site)?;
-                lab.cluster.addresses.insert(&host, port, upstream);
+                lab.cluster.addresses.insert_relay(&host, port, upstream);
                 return Ok(Upstream::with_slot(host, port, standby));
             }
             Err(why) => *lab.no_relay_reason() = Some(why.to_string()),

@@ -104,7 +104,7 @@ pub fn sample_until_stopped(node: NodeName, control: Control, sampling: Sampling
 
             for mut observation in observations {
                 if let NodeObservation::Sample(sample) = &mut observation {
-                    addresses.resolve(sample);
+                    addresses.resolve(&node, sample);
                     archives.fetch_or(sample.archiver.is_some(), Ordering::Relaxed);
                     plan.send_replace(Plan::after(sample, replayed));
                     replayed = sample.replayed;

@@ -44,7 +44,10 @@ impl Conninfo {
         };
 
         Self {
-            peer: Peer { address, node: None },
+            peer: Peer {
+                address,
+                ..Peer::default()
+            },
             application_name: value("application_name"),
             user: value("user"),
             database: value("dbname"),

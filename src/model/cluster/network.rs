@@ -1,5 +1,6 @@
 //! Links between servers and clients, their faults and timeouts, and the distances between regions.
 
+mod direct;
 pub mod links;
 pub mod regions;
 pub mod timeouts;

@@ -28,7 +28,7 @@
 //!
 //! 1. Add a variant at the end of [`Rules`], and move `#[default]` to it. Recordings contain the variants' names, so
 //!    never rename or remove one.
-//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V5`, for example. Say in its
+//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V6`, for example. Say in its
 //!    comment what the lab did before.
 //! 3. Branch on that method, and keep the old code in the other branch.
 //! 4. Add a test that sends the same messages under the previous version and under today's, and asserts both outcomes.
@@ -47,8 +47,9 @@ pub enum Rules {
     V1,
     V2,
     V3,
-    #[default]
     V4,
+    #[default]
+    V5,
 }
 
 impl Rules {
@@ -145,6 +146,11 @@ impl Rules {
     /// won.
     pub(crate) fn keeps_command_order(self) -> bool {
         self >= Self::V4
+    }
+
+    /// Whether a standby that streams from itself has a problem. Before, it was healthy.
+    pub(crate) fn reports_streaming_from_itself(self) -> bool {
+        self >= Self::V5
     }
 }
 

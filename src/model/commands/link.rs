@@ -44,7 +44,7 @@ impl CommandHandler for LinkCommand {
             Self::Inject(kind, which) if !model.has_link(which) => {
                 (Tone::Warn, describe_fault_on_unused_link(*kind, which))
             }
-            Self::Inject(kind, which) => (Tone::Warn, describe_fault(model, *kind, which)),
+            Self::Inject(kind, which) => (Tone::Warn, describe_effect(model, *kind, which)),
             Self::Heal(which) => (Tone::Good, format!("{} is working again", which.describe())),
             Self::HealAll => (Tone::Good, "every link is working again".to_owned()),
         }
@@ -116,6 +116,27 @@ fn validate_heal(model: Model, which: &LinkSelector) -> ValidationResult {
         _ => String::new(),
     };
     Err(format!("nothing is wrong with any link of {end}{hint}"))
+}
+
+/// Describes a fault, and warns about those of its links that don't pass through a relay.
+fn describe_effect(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
+    let links = existing_links(model, which);
+    let mut exceptions = Vec::new();
+    for (from, to) in &links {
+        if let Some((from, to)) = from.node().zip(to.node())
+            && model.connects_directly(from, to)
+        {
+            let why = model.describe_direct_connection(from, to);
+            exceptions.push(format!("this has no effect on {to}–{from}, because {why}"));
+        }
+    }
+
+    let mut parts = Vec::new();
+    if exceptions.len() < links.len() {
+        parts.push(describe_fault(model, kind, which));
+    }
+    parts.extend(exceptions);
+    parts.join(". However, ")
 }
 
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {

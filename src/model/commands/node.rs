@@ -293,7 +293,7 @@ fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
 
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
-    let faults = model.shared.links.faults_between_nodes(&node.name, up);
+    let faults = model.faults_in_effect(&node.name, up);
 
     match upstream.state {
         NodeState::Running if !connected => String::new(),

@@ -159,7 +159,12 @@ impl Model<'_> {
 
         let source = facts.names.get(1).unwrap_or(&primary.name);
         let needs_link = facts.repoints || facts.is_rejoin();
-        (needs_link && self.has_blocked_link(&node.name, source)).then(|| Step::new(Command::HEAL))
+        // The new connection goes through the relay, even if the current one doesn't.
+        let [up, down] = self
+            .shared
+            .links
+            .faults_in_both_directions(&node.name.clone().into(), &source.clone().into());
+        (needs_link && (up.blocks() || down.blocks())).then(|| Step::new(Command::HEAL))
     }
 
     /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.

@@ -66,7 +66,7 @@ pub enum Cause<'a> {
     /// It has been a primary, or has followed another one.
     OwnHistory,
     NoConninfo,
-    /// Its upstreams stream from each other.
+    /// It streams from itself, or its upstreams stream from each other.
     Circle,
     Paused(PauseReason),
     /// `recovery_min_apply_delay` is set.

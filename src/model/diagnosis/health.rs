@@ -9,6 +9,7 @@ use crate::{Lab, LabStage, Model, Node, NodeName};
 
 pub(super) mod archive;
 pub(super) mod commits;
+mod connections;
 mod coverage;
 mod failover;
 mod fetching;
@@ -89,6 +90,7 @@ impl<'a> Model<'a> {
         if answers {
             server::check_logins(node, &mut found);
             self.check_standby(node, &mut found);
+            self.check_connections(node, &mut found);
             self.check_fetching(node, &mut found);
             self.check_commits(node, &mut found);
             self.check_archiver(node, &mut found);
@@ -192,8 +194,12 @@ impl<'a> Model<'a> {
     }
 
     pub(crate) fn has_blocked_link(self, a: &NodeName, b: &NodeName) -> bool {
-        let links = &self.shared.links;
-        !links.is_healthy() && (links.faults_between_nodes(a, b).blocks() || links.faults_between_nodes(b, a).blocks())
+        self.faults_in_effect(a, b).blocks() || self.faults_in_effect(b, a).blocks()
+    }
+
+    /// Whether any fault affects a node's connection to its peer.
+    fn has_faulty_link(self, node: &NodeName, peer: &NodeName) -> bool {
+        self.shared.links.has_fault(&node.clone().into(), &peer.clone().into()) && !self.connects_directly(node, peer)
     }
 
     /// Why a node gets nothing from its peer. What the lab has done itself comes before the error that it leads to.
@@ -217,8 +223,7 @@ impl<'a> Model<'a> {
             return Cause::PeerUnavailable;
         }
 
-        let ends = [node.name.clone().into(), peer.clone().into()];
-        if !is_lasting && self.shared.links.has_fault(&ends[0], &ends[1]) {
+        if !is_lasting && self.has_faulty_link(&node.name, peer) {
             return Cause::LinkFault;
         }
         logged

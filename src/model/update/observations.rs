@@ -303,7 +303,7 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
         // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
         let is_caused_by_stall = lost && model.view().replab_recently_stalled();
-        let cut = model.shared.links.faults_between_nodes(upstream, &status.name).cut;
+        let cut = model.view().faults_in_effect(upstream, &status.name).cut;
         let Some(node) = model.node_mut(&status.name) else {
             continue;
         };

@@ -440,6 +440,7 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
     let mut lab = Lab::with(None);
     let fetching = |wal: u64| {
         let peer = Peer {
+            is_direct: false,
             address: "relay:1".into(),
             node: Some(name("p")),
         };

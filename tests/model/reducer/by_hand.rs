@@ -27,6 +27,7 @@ fn leading(sample: Sample, timeline: u32, fork: Option<u64>) -> Sample {
 
 pub(super) fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
     let peer = Peer {
+        is_direct: false,
         address: "relay:1".into(),
         node: upstream.parse().ok(),
     };

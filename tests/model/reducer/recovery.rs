@@ -21,6 +21,7 @@ enum Kind {
 
 fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
     let peer = Peer {
+        is_direct: false,
         address: "p:5432".into(),
         node: Some(name("p")),
     };

@@ -103,11 +103,7 @@ impl Model<'_> {
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a
     /// fault; else half of its timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
     fn receiver_grace_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
-        let cut = self
-            .shared
-            .links
-            .faults_between_nodes(&upstream.name, &standby.name)
-            .cut;
+        let cut = self.faults_in_effect(&upstream.name, &standby.name).cut;
         if cut || upstream.is_frozen() || upstream.is_down() || self.has_heartbeat(upstream) {
             SILENT_US
         } else {

@@ -50,6 +50,9 @@ pub struct Peer {
     pub address: String,
     /// The node at that address, or behind the relay there; None if the lab knows of none.
     pub node: Option<NodeName>,
+    /// Whether that is the node's own address, so that no relay can apply faults to the connection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_direct: bool,
 }
 
 /// A standby's `primary_conninfo` and `primary_slot_name`.

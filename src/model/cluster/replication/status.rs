@@ -319,7 +319,7 @@ impl Model<'_> {
                 r.reply_age_us
                     .is_none_or(|age| age <= self.silence_threshold_us(up, at))
             });
-            if !carries || self.shared.links.faults_between_nodes(&up.name, &at.name).cut {
+            if !carries || self.faults_in_effect(&up.name, &at.name).cut {
                 return false;
             }
             at = up;

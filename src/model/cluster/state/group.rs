@@ -184,10 +184,9 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Whether the link between two nodes is cut, in one direction at least.
+    /// Whether the connection between two nodes is cut, in one direction at least.
     pub fn is_link_cut(self, a: &NodeName, b: &NodeName) -> bool {
-        let links = &self.shared.links;
-        !links.is_healthy() && links.is_cut(&LinkEnd::Node(a.clone()), &LinkEnd::Node(b.clone()))
+        self.faults_in_effect(a, b).cut || self.faults_in_effect(b, a).cut
     }
 
     /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a

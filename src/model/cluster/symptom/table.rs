@@ -17,6 +17,7 @@ pub const SHOW_SUBSCRIPTIONS: &str = r#"psql -x -c "SELECT subname, pid, receive
 pub const SHOW_MEMBERS: &str = "patronictl list";
 const COUNT_WRITES: &str =
     r#"psql -c "SELECT count(*) FROM replab.writes" -c "SELECT subname, subsynccommit FROM pg_subscription""#;
+const SHOW_SENDER: &str = r#"psql -c "SELECT sender_host, sender_port, flushed_lsn FROM pg_stat_wal_receiver""#;
 const SHOW_STATE: &str = "pg_isready; pg_controldata | grep state";
 const SHOW_TIMELINE: &str =
     r#"psql -c "SELECT pg_is_in_recovery(), timeline_id, redo_lsn FROM pg_control_checkpoint()""#;
@@ -138,7 +139,7 @@ symptoms! {
         summary: "{node} isn't streaming from {peer}",
         end: None,
         inspect: r#"psql -c "SELECT status, sender_host, sender_port, slot_name FROM pg_stat_wal_receiver""#,
-        when: "a standby or a subscription isn't receiving anything, or standbys are only streaming from each other",
+        when: "a standby or a subscription isn't receiving anything, or standbys are only streaming from themselves or each other",
     }
     NotReplaying = "not replaying" {
         level: Problem,
@@ -609,5 +610,23 @@ symptoms! {
         end: None,
         inspect: COUNT_WRITES,
         when: "`verify` or `diff` has found rows on another primary that will never arrive",
+    }
+    UnknownUpstream = "unknown upstream" {
+        level: Warning,
+        questions: &[Replay],
+        grace_ms: CONFIRMED_MS,
+        summary: "{node} is streaming from an unknown server",
+        end: None,
+        inspect: SHOW_SENDER,
+        when: "a standby is streaming from an address that the lab doesn't know",
+    }
+    RelayBypassed = "relay bypassed" {
+        level: Warning,
+        questions: &[Replay],
+        grace_ms: 0,
+        summary: "faults have no effect on {peer}–{node}",
+        end: None,
+        inspect: SHOW_SENDER,
+        when: "a link has a fault or a distance, but the standby or subscription connects to the other node's own address, as with `host=p`",
     }
 }

@@ -118,7 +118,11 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
         ));
     }
 
-    if model.is_link_cut(name, &primary.name) {
+    if model
+        .shared
+        .links
+        .is_cut(&name.clone().into(), &primary.name.clone().into())
+    {
         return Err(format!(
             "the link between {name} and {0} is cut; `heal {name} {0}` first",
             primary.name

@@ -72,9 +72,8 @@ impl<'a> Model<'a> {
 
         let is_newer_than = |ms| error.is_some_and(|error: &LoggedError| self.shared.now.ms_since(error.at) < ms);
         if self.is_seen_streaming(node) && !is_newer_than(RECENT_ERROR_MS) {
-            return self
-                .is_fed_by_a_circle(node)
-                .then_some((Symptom::NotConnected, Cause::Circle));
+            let is_own_source = streams_from_itself(node) && self.shared.rules.reports_streaming_from_itself();
+            return (is_own_source || self.is_fed_by_a_circle(node)).then_some((Symptom::NotConnected, Cause::Circle));
         }
 
         if node.source().is_some_and(|source| source.peer.address.is_empty()) {
@@ -167,7 +166,7 @@ impl<'a> Model<'a> {
         let upstream = node.upstream.clone()?;
         let cause = if node.apply_delay_ms().is_some() {
             Cause::ApplyDelay
-        } else if self.shared.links.has_fault(&node.name.clone().into(), &upstream.into()) {
+        } else if self.has_faulty_link(&node.name, &upstream) {
             Cause::LinkFault
         } else {
             replay_wait(node).map_or(Cause::Unknown, Cause::Wait)
@@ -205,7 +204,13 @@ impl<'a> Model<'a> {
 
     pub(in crate::diagnosis) fn explain_missing_source(self, finding: &Finding) -> Diagnosis {
         let standby = &finding.node.name;
-        let diagnosis = if finding.cause == Cause::Circle {
+        let diagnosis = if streams_from_itself(finding.node) {
+            let text = format!(
+                "Its primary_conninfo points to {standby} itself, so it looks connected, but gets no new WAL. On a \
+                 server, localhost is always that server."
+            );
+            explained(CauseName::StreamsFromItself, text)
+        } else if finding.cause == Cause::Circle {
             let text = "Its primary_conninfo points to standbys that stream from each other. They all look connected, \
                         but none of them is getting anything from a primary.";
             explained(CauseName::StandbysInACircle, text)
@@ -245,7 +250,7 @@ impl<'a> Model<'a> {
     }
 
     /// Adds the fix that makes a standby stream from its source.
-    fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
+    pub(super) fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
         let standby = finding.node.name.clone();
         let follow = self
             .source_of_changes(finding)
@@ -340,6 +345,11 @@ impl<'a> Model<'a> {
             },
         }
     }
+}
+
+fn streams_from_itself(node: &Node) -> bool {
+    node.source()
+        .is_some_and(|source| source.peer.node.as_ref() == Some(&node.name))
 }
 
 /// Explains a standby that hasn't reached its recovery target yet.

@@ -182,11 +182,7 @@ impl<'a> Model<'a> {
         };
 
         // A slow link explains a lag, and a command explains everything.
-        let is_slowed = |peer: &NodeName| {
-            self.shared
-                .links
-                .has_fault(&node.name.clone().into(), &peer.clone().into())
-        };
+        let is_slowed = |peer| self.has_faulty_link(&node.name, peer);
         let cause = if cause == Cause::Unknown && publisher.is_some_and(is_slowed) {
             Cause::LinkFault
         } else {

@@ -64,13 +64,20 @@ pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command>
     let node = view.require_selected_node(model)?;
     let name = node.name.clone();
     let Some(upstream) = topology::upstream(node).cloned() else {
+        if let Some(status) = model.incoming_subscriptions().next() {
+            let other = &status.publisher;
+            return Err(format!(
+                "{name} has no upstream: `:cut {name} {other}` cuts it off from another primary"
+            ));
+        }
         return Err(format!(
             "{name} has no upstream: select a standby, then press x to cut its upstream link"
         ));
     };
 
-    let is_cut = model.is_link_cut(&upstream, &name);
-    let link = LinkSelector::Between(upstream.into(), name.into());
+    let [upstream, standby] = [upstream, name].map(Into::into);
+    let is_cut = model.shared.links.is_cut(&upstream, &standby);
+    let link = LinkSelector::Between(upstream, standby);
     let command = if is_cut {
         LinkCommand::Heal(link)
     } else {
