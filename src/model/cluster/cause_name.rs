@@ -130,6 +130,7 @@ worded! {
         RowsDiffer = "rows-differ",
         RowsNotSent = "rows-not-sent",
         RuleChanged = "rule-changed",
+        RuleListsRemovedStandby = "rule-lists-removed-standby",
         RuleLostAtPromotion = "rule-lost-at-promotion",
         RuleOnStandby = "rule-on-standby",
         RuleWeakenedAtPromotion = "rule-weakened-at-promotion",

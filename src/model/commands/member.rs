@@ -11,6 +11,7 @@ use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_primary, require_running, require_unused_name,
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::vocabulary::sentences::Sentences;
 use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
 mod follow;
@@ -154,6 +155,16 @@ impl CommandHandler for MemberCommand {
                 (Tone::Warn, text)
             }
             (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data were removed")),
+        }
+    }
+
+    fn describe_consequences(&self, model: Model) -> Sentences {
+        match (self, model.removed_standbys_in_rule()) {
+            (Self::Remove(name), Some(awaited)) if awaited.contains(&name.to_string()) => {
+                format!("The rule still lists {name}, so a failover would wait for it. Set a new one with `sync`")
+                    .into()
+            }
+            _ => Sentences::default(),
         }
     }
 }

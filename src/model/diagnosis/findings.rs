@@ -144,6 +144,8 @@ pub enum FailoverObstacle<'a> {
     NoCandidate,
     /// An election would wait for standbys that don't answer.
     Election,
+    /// An election would wait for standbys that have been removed.
+    RemovedStandby,
     /// Only an election with `allow-loss` would go ahead without them.
     NoQuorum,
     PatroniPaused,

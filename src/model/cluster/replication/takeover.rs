@@ -67,6 +67,21 @@ impl Model<'_> {
         }
     }
 
+    /// The removed standbys that the rule still lists, if a failover would wait for any.
+    pub(crate) fn removed_standbys_in_rule(self) -> Option<Vec<String>> {
+        if self.removed_nodes.is_empty() || self.patroni.is_some() {
+            return None;
+        }
+        let Takeover::WaitsFor(mut names) = self.takeover()? else {
+            return None;
+        };
+        names.retain(|name| {
+            name.parse()
+                .is_ok_and(|name| self.removed_nodes.contains(&name) && self.node(&name).is_none())
+        });
+        (!names.is_empty()).then_some(names)
+    }
+
     /// What a failover would do now; None without a primary or a standby.
     pub fn takeover(self) -> Option<Takeover> {
         let primary = self.primary_node()?;
@@ -119,12 +134,16 @@ impl Model<'_> {
     fn takeover_by(self, winner: &Node, position: Lsn, end: Lsn, has_guaranteed: bool) -> Takeover {
         let wal = &self.ledger.acked_wal;
         let is_counted = wal.covers(position) && !wal.has_uncounted_writes_after(position, has_guaranteed);
+        let sent = self
+            .oldest_position_without_slot(winner)
+            .map_or(position, |sent| sent.min(position));
+        let has_unsent_commits = sent < position && wal.has_local_uncounted_writes_after(sent);
         Takeover::By {
             node: winner.name.clone(),
-            missing_writes: wal.writes_after(position, has_guaranteed) + self.writes_without_slot(winner, position),
-            may_lack_more: !is_counted && position < end,
+            missing_writes: wal.writes_after(position, has_guaranteed) + wal.own_writes_between(sent, position),
+            may_lack_more: (!is_counted && position < end) || has_unsent_commits,
             has_other_writers: self.may_have_other_writers() || wal.has_local_uncounted_writes_after(position),
-            missing_bytes: end.bytes_ahead_of(position),
+            missing_bytes: end.bytes_ahead_of(sent),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Could we fail over now: is there a standby that may take over, and will its manager do it?
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{PatroniCommand, ShellLine};
+use crate::cluster::command::{PatroniCommand, RuleCommand, ShellLine};
 use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
@@ -82,6 +82,10 @@ impl<'a> Model<'a> {
             return Some(FailoverObstacle::NoCandidate);
         }
 
+        if self.removed_standbys_in_rule().is_some() && !self.fails_over_without_quorum() {
+            return Some(FailoverObstacle::RemovedStandby);
+        }
+
         let may_wait = self.patroni.is_none() && standbys.any(|standby| !standby.is_responding());
         let would_wait = may_wait && !self.fails_over_without_quorum() && self.lacks_quorum();
         would_wait.then_some(FailoverObstacle::Election)
@@ -143,6 +147,24 @@ impl<'a> Model<'a> {
         }
     }
 
+    fn explain_removed_standby(self) -> Diagnosis {
+        let removed = self.removed_standbys_in_rule().unwrap_or_default();
+        let text = format!(
+            "The rule still lists {}. A listed standby may be the only one with some acknowledged writes, so a \
+             failover would wait for it even after its removal. Set a rule without it.",
+            joined(&removed, " and ")
+        );
+
+        let rule = self.primary_sync_rule().unwrap_or_default();
+        let required = rule.required_confirmations();
+        let mut names = rule.names().to_vec();
+        names.retain(|name| !removed.contains(name));
+        // `sync` acts on the server that the clients write to.
+        let is_possible = names.len() >= required as usize && self.write_target_name() == self.primary.as_ref();
+        let command = is_possible.then(|| RuleCommand::Sync(rule.with_list(required, names)));
+        explained(CauseName::RuleListsRemovedStandby, text).in_the_lab(command)
+    }
+
     pub(in crate::diagnosis) fn explain_failover(self, node: &Node, obstacle: FailoverObstacle) -> Diagnosis {
         let name = &node.name;
         let with_setting = |section: &str, diagnosis| Diagnosis {
@@ -175,6 +197,7 @@ impl<'a> Model<'a> {
                 "A standby that isn't responding may be the only one with some acknowledged writes, so a failover \
                  would wait for it.",
             ),
+            FailoverObstacle::RemovedStandby => self.explain_removed_standby(),
             FailoverObstacle::NoQuorum => explained(
                 CauseName::NoQuorum,
                 "A standby that isn't responding may be the only one with some acknowledged writes. A failover with \
