@@ -58,11 +58,26 @@ impl CommandHandler for WorkloadCommand {
             }
         }
 
+        let mut text = describe_command(model.view(), self);
+        // A lesson explains this itself, or asks about it.
+        if model.shared.script.is_none() {
+            text.extend(why_no_effect(model.view(), self));
+        }
         Ok(Started::Immediate(
-            describe_command(model.view(), self),
+            text,
             vec![Effect::Writer(model.writer.plan.clone())],
         ))
     }
+}
+
+/// The end of the journal's sentence, if the command changes nothing yet.
+fn why_no_effect(model: Model, command: &WorkloadCommand) -> Option<&'static str> {
+    if let WorkloadCommand::Commit(level) = command {
+        let is_in_vain = level.waits_for_standbys() && !model.write_target_rule()?.is_on();
+        return is_in_vain.then_some("; they won't wait for a standby until `sync` sets a rule");
+    }
+    let changes_load = matches!(command, WorkloadCommand::Clients(_) | WorkloadCommand::Rate(_));
+    (changes_load && model.writer.plan.paused).then_some("; the writer stays paused until `resume`")
 }
 
 fn require_disk_space(model: Model) -> ValidationResult {
