@@ -537,6 +537,7 @@ ORDER BY name
   SELECT name AS pending_restart, current_setting(name) AS still_in_effect
   FROM pg_settings WHERE pending_restart ORDER BY name
   \g (footer=off)
+  \echo 'A new value may still be invalid. Before you restart, run: postgres -C port'
 \endif
 
 \if :checks_can_read_files

@@ -1,15 +1,21 @@
 //! Connects to a server with the driver tokio-postgres.
 
+use std::future::poll_fn;
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::Deref;
 
 use futures_util::future::BoxFuture;
 use tokio::net::TcpStream;
-use tokio_postgres::{Client, Config, NoTls};
+use tokio::sync::broadcast;
+use tokio_postgres::error::DbError;
+use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::secret::Secret;
+
+/// PostgreSQL has fewer settings than this that need a restart, and sends a notice for each.
+const MAX_UNREAD_NOTICES: usize = 128;
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
@@ -18,6 +24,8 @@ pub(super) struct PgConnection {
     /// (docs/development/decisions/05-durability-guarantees.md).
     pub(super) task: AbortOnDropHandle<()>,
     client: Client,
+    /// Passes on the server's notices, each before the result of its statement. Without a receiver they are dropped.
+    pub(super) notices: broadcast::Sender<Box<DbError>>,
 }
 
 /// Why there is no connection.
@@ -59,16 +67,23 @@ impl PgConnection {
             .dbname(database)
             .application_name(application);
 
-        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(ConnectError::Refused)?;
+        let (client, mut connection) = config.connect_raw(stream, NoTls).await.map_err(ConnectError::Refused)?;
+        let notices = broadcast::Sender::new(MAX_UNREAD_NOTICES);
+        let sender = notices.clone();
         let task = tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection ended");
+            while let Some(message) = poll_fn(|context| connection.poll_message(context)).await {
+                match message {
+                    Ok(AsyncMessage::Notice(notice)) => drop(sender.send(Box::new(notice))),
+                    Ok(_) => {}
+                    Err(error) => return tracing::debug!(%error, "a connection ended"),
+                }
             }
         });
 
         Ok(Self {
             task: AbortOnDropHandle::new(task),
             client,
+            notices,
         })
     }
 }

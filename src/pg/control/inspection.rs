@@ -8,12 +8,15 @@ use replab_model::cluster::nodes::sample::LockWait;
 use replab_model::cluster::nodes::setup::SampledSubscription;
 use replab_model::escape_control_chars;
 use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 
 use crate::control::record::{RecordFields, sanitized_statement};
 use crate::control::sample::{column_value, lsn_column, parse_array_column, sanitized_column};
 use crate::control::session::ControlSession;
 use crate::control::{Control, ControlError};
 use crate::sql::{self, inspection};
+
+const MAX_CONFIG_ERRORS: usize = 3;
 
 /// A subscription as its own server has it, with what is needed to ask the publisher about it.
 #[derive(Debug)]
@@ -171,13 +174,23 @@ impl Control {
         self.with_shared_session(async |session| {
             let statement = session.statement(inspection::CONFIG_ERRORS).await?;
             let mut errors = Vec::new();
-            for row in session.client.query(&statement, &[]).await? {
+            let rows = session.client.query(&statement, &[]).await?;
+            if rows.is_empty() {
+                return Ok(errors);
+            }
+
+            let valid_changes = read_restart_notices(session).await?;
+            for row in rows {
+                if column_value::<Option<&str>>(&row, 3)?.is_some_and(|name| valid_changes.contains(name)) {
+                    continue;
+                }
                 let line: i32 = column_value(&row, 0)?;
                 let path: String = column_value(&row, 1)?;
                 let error: String = column_value(&row, 2)?;
                 let file = path.rsplit('/').next().unwrap_or(&path);
                 errors.push(escape_control_chars(&format!("line {line} of {file}: {error}")));
             }
+            errors.truncate(MAX_CONFIG_ERRORS);
             Ok(errors)
         })
         .await
@@ -295,4 +308,18 @@ fn parse_xmin_holder(text: &str) -> Result<XminHolder, ControlError> {
         age: u64::try_from(row.parse_next_non_null::<i64>()?).unwrap_or(0),
         is_catalog_xmin: row.next_text()?.is_some_and(|flag| flag == "t"),
     })
+}
+
+/// The notices about settings whose new values are valid, but need a restart. Each names its setting.
+async fn read_restart_notices(session: &ControlSession) -> Result<String, ControlError> {
+    let mut notices = session.client.notices.subscribe();
+    session.execute_batch(inspection::EXPLAIN_CONFIG_ERRORS).await?;
+
+    let mut text = String::new();
+    while let Ok(notice) = notices.try_recv() {
+        if *notice.code() == SqlState::CANT_CHANGE_RUNTIME_PARAM {
+            text += notice.message();
+        }
+    }
+    Ok(text)
 }

@@ -103,15 +103,18 @@ SELECT pid, left(query, 120), date_part('epoch', clock_timestamp() - began)::big
 ) open (pid, query, began, xid)
 WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIMIT 1";
 
-/// The lines of the configuration files that are invalid. A valid change that needs a restart is listed as an error too,
-/// but reading the files marks it as pending. Values are left out, because they may contain passwords.
-/// Columns: the line's number, the file's path, and the error.
+/// The lines of the configuration files that can't be applied. Values are left out, because they may contain passwords.
+/// Columns: the line's number, the file's path, the error, and the setting's name if it is waiting for a restart.
 ///
 /// The caller shortens the path. On PostgreSQL 19, the first lookup of `regexp_replace` writes a page of `pg_proc` to the
 /// WAL, which would reset `replay_lag` on an idle primary.
 pub const CONFIG_ERRORS: &str = "\
-SELECT sourceline, sourcefile, concat_ws(': ', name, error)
+SELECT sourceline, sourcefile, concat_ws(': ', name, error),
+    (SELECT s.name FROM pg_show_all_settings() s WHERE s.name = lower(f.name) AND pending_restart)
 FROM pg_show_all_file_settings() f
-WHERE error IS NOT NULL AND sourcefile IS NOT NULL
-    AND (SELECT pending_restart FROM pg_show_all_settings() s WHERE s.name = lower(f.name)) IS NOT TRUE
-LIMIT 3";
+WHERE error IS NOT NULL AND sourcefile IS NOT NULL";
+
+/// Reads those files again, and sends the reason for each error as a notice. Nothing else tells a valid change that
+/// needs a restart from an invalid one, because `pending_restart` stays set after an earlier, valid change.
+pub const EXPLAIN_CONFIG_ERRORS: &str =
+    "SELECT set_config('client_min_messages', 'debug3', true); SELECT FROM pg_show_all_file_settings()";
