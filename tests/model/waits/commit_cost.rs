@@ -114,3 +114,11 @@ fn slow_commits_are_not_blocked_and_old_ones_are_forgotten() {
     lab.wait_ms(3_000);
     assert_eq!(lab.model.first_group().commit_latency(), None);
 }
+
+#[test]
+fn effect_follows_a_latency_that_keeps_growing() {
+    let mut lab = measured_lab();
+    write(&mut lab, ANY_2, &[645_000]);
+    write(&mut lab, ANY_2, &[1_300_000]);
+    assert_eq!(effect(&lab), Some((Micros(1_200), Micros(1_300_000), false)));
+}

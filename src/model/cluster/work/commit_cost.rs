@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, WorkloadCommand};
-use crate::cluster::network::links::LinkFault;
+use crate::cluster::network::links::{LinkEnd, LinkFault};
 use crate::cluster::nodes::topology::Distance;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::vocabulary::terms::CommitLevel;
@@ -25,6 +25,8 @@ const CURRENT_US: u64 = 1_300_000;
 /// A machine's latency drifts by this much even if nothing changes.
 const NOISE_US: u64 = 300;
 const NOISE_PERCENT: u64 = 10;
+/// An effect is outdated once the latency has moved by this much, and by a quarter.
+const DRIFT_US: u64 = 5_000;
 
 /// How long commits take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -68,10 +70,13 @@ impl Setup {
     fn of(model: Model) -> Option<Self> {
         let mut distances: Vec<Distance> = model.shared.regions.distances().cloned().collect();
         distances.sort_by(|a, b| a.between.cmp(&b.between));
+        let is_in_group = |end: &LinkEnd| end.node().is_none_or(|name| model.node(name).is_some());
+        let mut links = model.shared.links.faults();
+        links.retain(|fault| is_in_group(&fault.from) && is_in_group(&fault.to));
         Some(Self {
             rule: model.write_target_rule()?,
             level: model.writer.plan.level,
-            links: model.shared.links.faults(),
+            links,
             distances,
             server: model.write_target_name()?.clone(),
             node_faults: model.group.node_faults().collect(),
@@ -177,6 +182,23 @@ impl CommitCost {
             self.effect = latest;
         }
     }
+
+    /// Keeps the effect from contradicting the current latency, which may go on changing, as under a throttle.
+    fn follow_latency(&mut self, current_us: u64) {
+        let Some(effect) = &mut self.effect else { return };
+        let Latency::Micros(shown_us) = effect.after else {
+            return;
+        };
+        if shown_us.abs_diff(current_us) <= DRIFT_US.max(shown_us / 4) {
+            return;
+        }
+
+        effect.after = Latency::Micros(current_us);
+        if effect.is_noise {
+            self.effect = None;
+            self.earlier = None;
+        }
+    }
 }
 
 /// Adds the writer's latest report as a sample. The one before it arrived at `previous_at`.
@@ -193,6 +215,9 @@ pub(crate) fn record_sample(model: &mut ModelMut, previous_at: Stamp) {
             view.writer.pulse.p50_us.map(Latency::Micros)
         };
         model.group.commit_cost.add_sample(model.shared.now, setup, sample);
+        if let Some(Latency::Micros(current_us)) = model.view().commit_latency() {
+            model.group.commit_cost.follow_latency(current_us);
+        }
     } else {
         model.group.commit_cost = CommitCost::default();
     }
