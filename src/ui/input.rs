@@ -10,7 +10,7 @@ use crate::input::keys::{Intent, Key, KeyInput, QuitMode};
 use crate::panels::{journal, topology};
 use crate::past;
 use crate::screen::layout;
-use crate::view::{Panel, View, WindowOutcome};
+use crate::view::{Panel, Request, View, WindowOutcome};
 use crate::widgets::pane::Pane;
 use crate::windows::command::CommandWindow;
 use crate::windows::confirm::{ConfirmWindow, Confirmation};
@@ -226,9 +226,12 @@ impl View {
             return None;
         }
 
+        let mut request = Request::Key(binding.keys[0]);
         let result = match binding.handler {
-            KeyHandler::Action(make) => make(model, self)
-                .and_then(|command| self.submit_key(model, command.for_group(model.group_name.as_ref()))),
+            KeyHandler::Action(make) => make(model, self).and_then(|command| {
+                request = Request::Command(command.clone());
+                self.submit_key(model, command.for_group(model.group_name.as_ref()))
+            }),
             KeyHandler::Open(make) => match make(model, self) {
                 Ok(window) => {
                     self.windows.push(window);
@@ -242,6 +245,6 @@ impl View {
                 Ok(None)
             }
         };
-        result.unwrap_or_else(|why| self.show_refusal(&why))
+        result.unwrap_or_else(|why| self.refuse(model, request, why))
     }
 }

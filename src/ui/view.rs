@@ -13,7 +13,6 @@ use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
 use crate::class::{ClassStatus, Schedule};
-use crate::input::bindings::actions::why_next_step_is_blocked;
 use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
@@ -25,6 +24,10 @@ use crate::windows::input_line::InputLine;
 use crate::windows::sql::SqlWindow;
 
 mod sandbox;
+mod toast;
+
+pub(crate) use toast::Request;
+pub use toast::Toast;
 
 /// A panel of the main screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -225,13 +228,6 @@ pub trait Window: Any + Debug + Send {
     }
 }
 
-/// A short answer to the last key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Toast {
-    pub tone: Tone,
-    pub text: String,
-}
-
 /// The output medium, which decides what is drawn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Medium {
@@ -326,8 +322,6 @@ pub struct View {
     pub statements: Vec<String>,
     /// The lines that were entered at the prompt, the newest last, each once.
     pub commands: Vec<String>,
-    /// Why the lesson last refused to continue: the toast that says so goes when the reason does.
-    pub next_step_refusal: Option<String>,
     /// The shells that are open.
     pub shell: ShellPane,
     /// The answer to the last key.
@@ -474,13 +468,7 @@ impl View {
         self.cross_group_values = cross_group_values(lab);
         let model = lab.group_at(self.group);
 
-        // The toast about a refusal goes when its reason does.
-        let is_obsolete = |why: &mut String| why_next_step_is_blocked(model).as_ref() != Some(&*why);
-        if let Some(why) = self.next_step_refusal.take_if(is_obsolete)
-            && self.toast.as_ref().is_some_and(|toast| toast.text.ends_with(&why))
-        {
-            self.toast = None;
-        }
+        self.drop_outdated_toast(model);
 
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
@@ -588,28 +576,6 @@ impl View {
     pub fn top_window<W: Window>(&self) -> Option<&W> {
         let window: &dyn Any = self.windows.last()?.as_ref();
         window.downcast_ref()
-    }
-
-    /// Shows a toast in response to the last key.
-    pub fn show_toast(&mut self, tone: Tone, text: impl Into<String>) {
-        self.toast = Some(Toast {
-            tone,
-            text: text.into(),
-        });
-    }
-
-    /// Shows a sentence without replacing the toast that may be there.
-    pub fn add_to_toast(&mut self, text: &str) {
-        match &mut self.toast {
-            Some(toast) => toast.text = format!("{text} {}", toast.text),
-            None => self.show_toast(Tone::Plain, text),
-        }
-    }
-
-    /// Shows why a key does nothing. Always returns None, so that a key handler can return the result.
-    pub(super) fn show_refusal(&mut self, why: &str) -> Option<Intent> {
-        self.show_toast(Tone::Warn, format!("not now: {why}"));
-        None
     }
 
     /// Asks the app to copy a text. The toast reports no success, because a terminal doesn't answer, and many ignore

@@ -16,6 +16,8 @@ impl View {
             return;
         }
 
+        let model = lab.group_at(self.group);
+        self.drop_toast_for_news(model);
         if let Some(suggestions) = &mut self.suggestions {
             suggestions.follow(lab);
         }

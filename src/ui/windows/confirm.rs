@@ -14,7 +14,7 @@ use replab_model::{LabStage, Model};
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::saved_progress::describe_resuming;
 use crate::text::prose;
-use crate::view::{Panel, View, Window, WindowOutcome};
+use crate::view::{Panel, Request, View, Window, WindowOutcome};
 use crate::widgets::{self, badge, draw_window_frame};
 use crate::windows::cursor::wrapped_index;
 use crate::windows::why::WhyWindow;
@@ -320,11 +320,12 @@ impl View {
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
         let is_harmless = !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
 
+        let request = Request::Command(command.clone());
         let submitted = if is_harmless {
             self.submit(model, command)
         } else {
             self.submit_key(model, command)
         };
-        submitted.unwrap_or_else(|why| self.show_refusal(&why))
+        submitted.unwrap_or_else(|why| self.refuse(model, request, why))
     }
 }

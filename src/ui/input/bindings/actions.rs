@@ -172,7 +172,6 @@ pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<In
 
 pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(why) = why_next_step_is_blocked(model) {
-        view.next_step_refusal = Some(why.clone());
         return Err(why);
     }
 
