@@ -1,7 +1,7 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
 use replab_model::cluster::journal::Tone;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabStage, Model};
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
 use crate::input::bindings::next_steps::next_steps;
@@ -19,10 +19,16 @@ pub mod bindings;
 pub mod keys;
 pub(crate) mod stray_typing;
 
+/// A key that is pressed again within this time was probably meant only once.
+const DOUBLE_PRESS_MS: u64 = 500;
+
 impl View {
     /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate;
     /// commands are refused.
     pub fn handle_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
+        if input == KeyInput::Key(Key::Enter) && self.is_stray_enter(lab) {
+            return None;
+        }
         if let KeyInput::Key(key) = input
             && let Some(first) = self.first_letter_of_word(lab.group_at(self.group), key)
         {
@@ -33,6 +39,16 @@ impl View {
             return undone;
         }
         self.dispatch_input(lab, input)
+    }
+
+    /// Whether this Enter was still meant for the menu or a window that the previous one has closed.
+    fn is_stray_enter(&mut self, lab: &Lab) -> bool {
+        if !self.windows.is_empty() {
+            self.window_enter_at_ms = self.key_pressed_at_ms;
+            return false;
+        }
+        let times = self.window_enter_at_ms.zip(self.key_pressed_at_ms);
+        lab.shared.stage == LabStage::Starting || times.is_some_and(|(first, second)| second < first + DOUBLE_PRESS_MS)
     }
 
     fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {

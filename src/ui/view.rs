@@ -339,6 +339,8 @@ pub struct View {
     pub is_node_chosen: bool,
     /// When the key that is about to be handled was pressed, in milliseconds; None if it didn't come from the terminal.
     pub key_pressed_at_ms: Option<u64>,
+    /// When Enter was last pressed in a window, in milliseconds.
+    pub window_enter_at_ms: Option<u64>,
     /// The last key, if it may be the first letter of a word.
     pub last_letter: Option<PressedLetter>,
 }
@@ -354,9 +356,17 @@ impl View {
         }
     }
 
-    /// The selected node: the one chosen, else the primary, else the first.
+    /// The selected node: the one chosen, else the primary, else the first. After its removal from a sandbox, there is
+    /// none.
     pub fn selected_node<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
         let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
+        let was_removed = self
+            .node
+            .as_ref()
+            .is_some_and(|name| model.removed_nodes.contains(name));
+        if was_removed && model.shared.script.is_none() {
+            return chosen;
+        }
         chosen
             .or_else(|| model.group.primary_node())
             .or_else(|| model.group.nodes.first())
@@ -372,7 +382,7 @@ impl View {
     /// The selected node, for a key that needs one.
     pub(super) fn require_selected_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
         self.selected_node(model)
-            .ok_or_else(|| "there is no node yet".to_owned())
+            .ok_or_else(|| "no node is selected: ↑ and ↓ select one".to_owned())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.

@@ -17,6 +17,10 @@ impl View {
         }
 
         let model = lab.group_at(self.group);
+        // If the selection followed the primary, a key that was meant for the failed one would stop its successor.
+        if let Some(node) = self.selected_node(model) {
+            self.node = Some(node.name.clone());
+        }
         self.drop_toast_for_news(model);
         if let Some(suggestions) = &mut self.suggestions {
             suggestions.follow(lab);

@@ -11,6 +11,7 @@ use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Lab, LabStage, Model, NodeName};
 
+use crate::input::DOUBLE_PRESS_MS;
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::panels::lesson::{copy, sql_answers};
 use crate::panels::topology;
@@ -55,6 +56,15 @@ pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
 
 pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
+    // Pressing the key twice must not undo it.
+    let has_just_changed = node.state_set_by.is_some() && model.shared.now.ms_since(node.state_since) < DOUBLE_PRESS_MS;
+    if model.shared.script.is_none()
+        && node.is_running()
+        && (has_just_changed || model.pending_start_of(&node.name).is_some())
+    {
+        return Err(format!("{} is only just starting", node.name));
+    }
+
     let is_down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
     let action = if is_down { PowerAction::Start } else { PowerAction::Stop };
     Ok(action.command_for(node.name.clone()))
