@@ -49,7 +49,7 @@ mod print;
 mod progress;
 pub mod recorder;
 mod reports;
-mod sandboxes;
+pub mod sandboxes;
 mod schema;
 pub mod session;
 mod setup;

@@ -3,6 +3,7 @@
 use clap::{Args as _, Command, FromArgMatches as _};
 use color_eyre::eyre::Result;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::lessons::condition::Condition;
 use replab_model::lessons::script::HighlightTarget;
 use replab_ui::start_menu::{MenuEntry, MenuTarget};
 use replab_ui::suggestions::{Suggestion, Suggestions};
@@ -24,6 +25,8 @@ struct Sandbox {
     summary: String,
     panel: HighlightTarget,
     closing: String,
+    #[serde(default)]
+    closing_needs: Vec<String>,
     #[serde(rename = "try")]
     suggestions: Vec<SuggestionFields>,
 }
@@ -36,6 +39,8 @@ struct SuggestionFields {
     command: String,
     #[serde(default)]
     until: Vec<String>,
+    #[serde(default)]
+    needs: Vec<String>,
 }
 
 impl Sandbox {
@@ -52,11 +57,20 @@ impl Sandbox {
             list.push(Suggestion {
                 text: fields.say,
                 command: fields.command.parse()?,
-                until: fields.until.iter().map(|text| text.parse()).collect::<Result<_, _>>()?,
+                until: parse_conditions(&fields.until)?,
+                needs: parse_conditions(&fields.needs)?,
             });
         }
-        Ok(Suggestions::new(list, self.closing))
+        Ok(Suggestions::new(
+            list,
+            self.closing,
+            parse_conditions(&self.closing_needs)?,
+        ))
     }
+}
+
+fn parse_conditions(texts: &[String]) -> Result<Vec<Condition>> {
+    texts.iter().map(|text| Ok(text.parse()?)).collect()
 }
 
 fn all() -> Result<Vec<Sandbox>> {
@@ -82,7 +96,7 @@ pub(super) fn entries() -> Result<Vec<MenuEntry>> {
 }
 
 /// Gives the view the panel and the suggestions of the sandbox with this cluster, whatever its settings, if there is one.
-pub(super) fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
+pub fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
     for sandbox in all()? {
         let with_same_settings = Topology {
             settings: cluster.settings.clone(),

@@ -7,6 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::EntryKind;
+use replab_model::commands::routing::would_accept;
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::text::capitalize;
 use replab_model::{Lab, Model, Stamp};
@@ -18,6 +19,10 @@ use crate::widgets;
 
 /// A suggestion stays this long after its effect was seen. Meanwhile the lab measures the new commit latency.
 const LINGER_MS: u64 = 3_000;
+/// A suggestion that no longer makes sense stays this long, because its own effect may be about to show.
+const GRACE_MS: u64 = 1_000;
+
+const NOTHING_FITS: &str = "No further suggestion fits this cluster. Press `R` to start again.";
 
 /// One thing to try.
 #[derive(Clone, Debug)]
@@ -27,6 +32,8 @@ pub struct Suggestion {
     pub command: Command,
     /// Its effect, however that was brought about. If this is empty, the command itself has to succeed.
     pub until: Vec<Condition>,
+    /// What must hold for its text to be true.
+    pub needs: Vec<Condition>,
 }
 
 /// A sandbox's suggestions, and how far the user has got.
@@ -35,67 +42,123 @@ pub struct Suggestions {
     pub list: Vec<Suggestion>,
     /// What to say after the last one.
     pub closing_text: String,
-    /// The index of the current one.
+    /// What must hold for that text to be true.
+    pub closing_needs: Vec<Condition>,
+    /// The index of the one that is shown; the length of the list if none is.
     pub at: usize,
     pub is_hidden: bool,
+    /// The index after the last one that was done. One that is only skipped comes back if it makes sense again.
+    first_open: usize,
     /// When the effect of the current one was seen.
     seen_at: Option<Stamp>,
+    /// Since when the current one hasn't made sense.
+    outdated_since: Option<Stamp>,
+    is_closing_true: bool,
     /// The number of the first journal entry after the previous one's effect.
     first_entry: usize,
 }
 
 impl Suggestions {
-    pub fn new(list: Vec<Suggestion>, closing_text: String) -> Self {
+    pub fn new(list: Vec<Suggestion>, closing_text: String, closing_needs: Vec<Condition>) -> Self {
         Self {
             list,
             closing_text,
+            closing_needs,
             at: 0,
             is_hidden: false,
+            first_open: 0,
             seen_at: None,
+            outdated_since: None,
+            is_closing_true: false,
             first_entry: 0,
         }
     }
 
-    /// Moves on if the effect of the current suggestion has been seen. They start over when the lab is reset.
+    pub fn current(&self) -> Option<&Suggestion> {
+        self.list.get(self.at)
+    }
+
+    /// Whether the effect of the current one has been seen.
+    pub fn is_done(&self) -> bool {
+        self.seen_at.is_some()
+    }
+
+    /// Moves on if the current suggestion is done, or no longer makes sense. They start over when the lab is reset.
     pub fn follow(&mut self, lab: &Lab) {
         let shared = &lab.shared;
         if shared.is_resetting() {
-            self.at = 0;
-            self.seen_at = None;
+            self.show(0);
+            self.first_open = 0;
             self.first_entry = shared.journal.total_entries_written();
         } else if let Some(seen_at) = self.seen_at {
-            let is_user_ahead = self
-                .list
-                .get(self.at + 1)
-                .is_some_and(|next| self.has_taken_effect(next, lab));
-            if is_user_ahead || shared.now.ms_since(seen_at) >= LINGER_MS {
-                self.at += 1;
-                self.seen_at = None;
+            let next = self.list.get(self.first_open);
+            if next.is_some_and(|next| self.has_taken_effect(next, lab)) {
+                // The user is ahead.
+                self.first_open += 1;
+                self.first_entry = shared.journal.total_entries_written();
+                self.show_first_that_fits(lab);
+            } else if shared.now.ms_since(seen_at) >= LINGER_MS {
+                self.show_first_that_fits(lab);
             }
         } else if self
-            .list
-            .get(self.at)
+            .current()
             .is_some_and(|current| self.has_taken_effect(current, lab))
         {
             self.seen_at = Some(shared.now);
+            self.first_open = self.at + 1;
             self.first_entry = shared.journal.total_entries_written();
+        } else if self.current().is_some_and(|current| is_in_progress(current, lab)) {
+            self.outdated_since = None;
+        } else if self.current().is_none_or(|current| makes_sense(current, lab))
+            || shared.now.ms_since(*self.outdated_since.get_or_insert(shared.now)) >= GRACE_MS
+        {
+            self.show_first_that_fits(lab);
         }
+    }
+
+    fn show(&mut self, index: usize) {
+        self.at = index;
+        self.seen_at = None;
+        self.outdated_since = None;
+    }
+
+    fn show_first_that_fits(&mut self, lab: &Lab) {
+        let mut open = self.list.iter().enumerate().skip(self.first_open);
+        let found = open.find(|(_, one)| makes_sense(one, lab) && !self.has_taken_effect(one, lab));
+        self.show(found.map_or(self.list.len(), |(index, _)| index));
+        self.is_closing_true = all_hold(&self.closing_needs, lab);
     }
 
     fn has_taken_effect(&self, suggestion: &Suggestion, lab: &Lab) -> bool {
         if suggestion.until.is_empty() {
-            let nodes = lab.groups.iter().flat_map(|group| &group.nodes).map(|node| &node.name);
             let mut entries = lab.shared.journal.entries_since(self.first_entry);
-            return entries.any(|entry| {
-                matches!(&entry.kind, EntryKind::CommandDone(done) if suggestion.command.is_equivalent(done, nodes.clone()))
-            });
+            return entries.any(
+                |entry| matches!(&entry.kind, EntryKind::CommandDone(done) if is_suggested(done, suggestion, lab)),
+            );
         }
-
-        suggestion.until.iter().all(|condition| {
-            let group = lab.iter().find(|model| condition.metric().belongs_to_group(*model));
-            group.is_some_and(|model| condition.holds_with_value(model).0)
-        })
+        all_hold(&suggestion.until, lab)
     }
+}
+
+fn makes_sense(suggestion: &Suggestion, lab: &Lab) -> bool {
+    all_hold(&suggestion.needs, lab) && would_accept(lab, &suggestion.command)
+}
+
+fn is_in_progress(suggestion: &Suggestion, lab: &Lab) -> bool {
+    let mut commands = lab.shared.ops.values().filter_map(|op| op.command.as_ref());
+    commands.any(|command| is_suggested(command, suggestion, lab))
+}
+
+fn is_suggested(command: &Command, suggestion: &Suggestion, lab: &Lab) -> bool {
+    let nodes = lab.groups.iter().flat_map(|group| &group.nodes).map(|node| &node.name);
+    suggestion.command.split_group().1.is_equivalent(command, nodes)
+}
+
+fn all_hold(conditions: &[Condition], lab: &Lab) -> bool {
+    conditions.iter().all(|condition| {
+        let group = lab.iter().find(|model| condition.metric().belongs_to_group(*model));
+        group.is_some_and(|model| condition.holds_with_value(model).0)
+    })
 }
 
 /// How many rows the suggestion needs on a screen of this width.
@@ -118,10 +181,11 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
     let theme = &view.theme;
     let width = usize::from(area.width);
-    let current = all.list.get(all.at);
+    let current = all.current();
     let (label, text) = match current {
-        Some(current) => (format!("Try {}/{}", all.at + 1, all.list.len()), &current.text),
-        None => ("Next".to_owned(), &all.closing_text),
+        Some(current) => (format!("Try {}/{}", all.at + 1, all.list.len()), current.text.as_str()),
+        None if all.is_closing_true => ("Next".to_owned(), all.closing_text.as_str()),
+        None => ("Next".to_owned(), NOTHING_FITS),
     };
     let mut spans = vec![widgets::badge(&label, theme.key.reversed()), Span::raw(" ")];
     spans.extend(with_keys_marked(text, theme.key));
@@ -132,7 +196,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let available = width - dismissal.width() - 2;
     widgets::draw_right_aligned(buf, last_row, dismissal);
 
-    if all.seen_at.is_some() {
+    if all.is_done() {
         widgets::line(buf, last_row, span!(theme.good; " ✔ Done"));
     } else if let Some(Suggestion { command, .. }) = current {
         let mut how = capitalize(&instructions_for(command, model, view));

@@ -4,6 +4,7 @@ use crate::cluster::command::{Command, CommandFacts, CommandOrigin, CommandScope
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::state::lab::route_effects;
+use crate::commands::admit::check_admission;
 use crate::commands::requests::{self, Accepted};
 use crate::{Group, Lab, ModelMut, NodeName};
 
@@ -78,6 +79,15 @@ fn group_required_message(lab: &Lab, command: &Command) -> String {
         .map(|name| format!("`{command} {word} {name}`"))
         .collect();
     format!("in which group? {}", choices.join(" or "))
+}
+
+/// Whether a group that the command is for would accept it now.
+pub fn would_accept(lab: &Lab, command: &Command) -> bool {
+    target_groups(lab, command).is_ok_and(|(groups, command)| {
+        groups
+            .into_iter()
+            .any(|group| check_admission(lab.group_at(group), command).is_ok())
+    })
 }
 
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.

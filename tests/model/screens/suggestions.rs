@@ -14,13 +14,14 @@ fn sandbox() -> (Lab, View) {
     let suggestion = |command: &str, until: &[&str]| Suggestion {
         text: "See what happens.".to_owned(),
         command: command.parse().unwrap(),
+        needs: Vec::new(),
         until: until.iter().map(|text| text.parse().unwrap()).collect(),
     };
     let list = vec![
         suggestion("kill s1", &["state(s1) = down"]),
         suggestion("freeze s2", &[]),
     ];
-    let suggestions = Some(Suggestions::new(list, "That is all.".to_owned()));
+    let suggestions = Some(Suggestions::new(list, "That is all.".to_owned(), Vec::new()));
     (lab, View { suggestions, ..view() })
 }
 
