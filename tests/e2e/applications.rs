@@ -146,6 +146,21 @@ fn survives_failover(backend: Backend) {
         String::from_utf8_lossy(&found.stderr)
     );
 
+    // `replab psql` opens a standby even where the variables ask for a writable server.
+    let standby = if now == "s1" { "s2" } else { "s1" };
+    let program = env!("CARGO_BIN_EXE_replab");
+    let opened = lab.call(&[
+        "run",
+        "--",
+        program,
+        "psql",
+        standby,
+        "--",
+        "-XAtc",
+        "SELECT pg_is_in_recovery()",
+    ]);
+    assert_eq!(String::from_utf8_lossy(&opened.stdout).trim(), "t", "{opened:?}");
+
     // A client link fault affects every application.
     assert!(lab.call(&["do", &format!("cut client {now}")]).status.success());
     assert!(lab.psql("SELECT 1").contains("timeout expired"));

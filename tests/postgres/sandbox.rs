@@ -13,6 +13,7 @@ use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::{Harness, name};
 use crate::support::journal::result_of;
 use crate::support::phrases;
+use crate::support::screen::{picture, view};
 use crate::walk::Walk;
 
 everywhere! { WriterPlan::default();
@@ -28,6 +29,8 @@ everywhere! { WriterPlan::default();
     loss_after_a_rule_change_is_announced [as_processes: Short];
     loss_is_announced_while_an_election_waits;
     cut_off_clients_are_reported;
+    removed_standby_that_the_rule_lists_is_reported;
+    cut_that_misses_a_direct_connection_says_so [in_docker_18: Extended];
     paused_standby_that_cannot_reconnect_is_explained;
 }
 
@@ -281,5 +284,115 @@ async fn logical_slot_on_another_server_than_the_publisher_is_reported() {
     )
     .await;
     until_finding(&mut walk, Symptom::SlotAbandoned, "slot-inactive").await;
+    walk.finish().await;
+}
+
+/// Fails over in group a, whose synchronous standby has been cut off while rows from b arrived.
+async fn after_group_failover(preparation: &str) -> Option<Walk> {
+    let harness = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await?;
+    let mut walk = after(harness, &format!("{preparation}; sync first 1 (a1) in a; cut a a1")).await;
+    let acked = |lab: &Lab| lab.groups[1].ledger.counts().acked;
+    let before = acked(&walk.harness.session.lab);
+    walk.harness
+        .until_lab("b's writes", |lab| (acked(lab) > before + 60).then_some(()))
+        .await;
+    complete(&mut walk, "kill a; failover in a; heal; rejoin a").await;
+    until_finding(&mut walk, Symptom::RowsMayDiffer, "group-failover").await;
+    Some(walk)
+}
+
+#[lab_test(short, multi_thread, servers = 4)]
+async fn rows_that_will_never_arrive_are_reported_until_the_copies_agree() {
+    let Some(mut walk) = after_group_failover("verify").await else {
+        return;
+    };
+    let differences = walk.differences().await;
+    assert!(differences[0].rows >= 40, "{differences:?}");
+
+    complete(&mut walk, "verify; diff a b").await;
+    let verification = walk.harness.model().verification.clone().unwrap();
+    assert!(!verification.is_healthy());
+    assert_eq!((verification.verdict, verification.lost), (Verdict::Sound, 0));
+    assert_eq!(verification.undelivered, differences);
+    until_finding(&mut walk, Symptom::RowsMissing, "group-failover").await;
+
+    for step in ["diff a b all", "resolve a b keep b all"] {
+        walk.harness
+            .until_true(step, |model| advice(model).contains(&step.to_owned()))
+            .await;
+        complete(&mut walk, step).await;
+    }
+    assert_eq!(walk.differences().await, []);
+    walk.finish().await;
+}
+
+#[lab_test(extended, multi_thread, servers = 4)]
+async fn synchronous_subscription_leaves_only_the_blocked_commits_different() {
+    let alter = "sql a ALTER SUBSCRIPTION b_to_a SET (synchronous_commit = on)";
+    let Some(mut walk) = after_group_failover(alter).await else {
+        return;
+    };
+    assert!(!walk.harness.model().has_asynchronous_subscription());
+    let rows: u64 = walk.differences().await.iter().map(|difference| difference.rows).sum();
+    assert_eq!(rows, walk.harness.model().ledger.counts().unknown);
+    walk.finish().await;
+}
+
+#[lab_test(extended, multi_thread, servers = 4)]
+async fn rows_behind_a_cut_between_primaries_are_lag_and_not_lost() {
+    let Some(harness) = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await
+    else {
+        return;
+    };
+    let mut walk = after(harness, "cut a b").await;
+    until_more_writes(&mut walk).await;
+    complete(&mut walk, "verify").await;
+
+    let lab = &walk.harness.session.lab;
+    assert!(lab.shared.subscription_status[0].missing.unwrap().1 >= 20);
+    assert_eq!(lab.shared.row_gaps, []);
+    let screen = picture(lab, &view(), (80, 24));
+    let lag = screen.split_once("max lag ").unwrap().1;
+    assert_eq!(lag.split(' ').nth(1), Some("kB"), "{screen}");
+    walk.finish().await;
+}
+
+async fn removed_standby_that_the_rule_lists_is_reported(harness: Harness) {
+    let mut walk = after(harness, "sync first 1 (s1, s2); remove s2").await;
+    walk.harness.assert_mentions_in(&result_of("remove s2"), "`sync`");
+    until_finding(&mut walk, Symptom::NoFailover, "rule-lists-removed-standby").await;
+    assert_eq!(advice(walk.harness.model()), ["sync first 1 (s1)"]);
+    complete(&mut walk, "sync first 1 (s1); kill p; failover").await;
+    assert_eq!(walk.harness.psql("s1", "SELECT pg_is_in_recovery()").await, "f");
+    walk.finish().await;
+}
+
+async fn cut_that_misses_a_direct_connection_says_so(mut harness: Harness) {
+    let (host, port) = harness
+        .session
+        .context
+        .runtime
+        .direct_address(&name("p"))
+        .await
+        .unwrap();
+    let conninfo = harness.psql("s1", "SHOW primary_conninfo").await.replace('\'', "''");
+    let alter = format!("ALTER SYSTEM SET primary_conninfo = '{conninfo} host={host} port={port}'");
+    harness.psql("s1", &alter).await;
+    harness.psql("s1", "SELECT pg_reload_conf()").await;
+    harness
+        .until_psql("s1", "SELECT sender_port FROM pg_stat_wal_receiver", &port.to_string())
+        .await;
+
+    let mut walk = after(harness, "verify; cut p s1").await;
+    walk.harness.assert_mentions_in(&result_of("cut p s1"), "`follow s1 p`");
+    until_finding(&mut walk, Symptom::RelayBypassed, "direct-connection").await;
+    walk.harness.psql("p", "CREATE TABLE replab.after_the_cut ()").await;
+    walk.harness
+        .until_psql("s1", "SELECT count(*) FROM replab.after_the_cut", "0")
+        .await;
+    assert!(walk.harness.session.lab.status().healthy);
+
+    complete(&mut walk, "heal; follow s1 p; cut p s1").await;
+    until_finding(&mut walk, Symptom::NotConnected, "link-fault").await;
     walk.finish().await;
 }

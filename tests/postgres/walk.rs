@@ -1,13 +1,17 @@
 //! Seeded random walks through the sandbox.
 //!
-//! A walk gives twelve random commands, some of them before the previous one has ended, and compares the screen with
-//! SQL in between. It then repairs the cluster using only the lab's advice, and ends with the after-check. A failure
+//! A walk gives twelve random commands, some of them before the previous one has ended, and writes some rows of its
+//! own. In between, it compares every group's screen with SQL.
+//! It then repairs the cluster using only the lab's advice, and ends with the after-check. A failure
 //! prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
 
 mod commands;
+mod copies;
+mod guidance;
 mod outcome;
 mod repair;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -20,9 +24,11 @@ use replab_model::cluster::work::ledger::{WriteIds, ids_union};
 use replab_model::vocabulary::rng::SeededRng;
 use replab_model::vocabulary::text::shell_quote;
 use replab_model::{Lab, OpId, POSTGRES};
+use replab_ui::View;
 
+use self::repair::Goal;
 use crate::after_check::{Baseline, Expected};
-use crate::oracle::play::capture;
+use crate::oracle::play::capture_groups;
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::Harness;
@@ -32,30 +38,31 @@ use crate::support::sentences::assert_no_silent_cut;
 /// The table of the after-check.
 pub const TABLE: &str = "replab.orders";
 
-const STEPS: usize = 12;
+const STEPS: usize = 15;
 const OVERLAP_PERCENT: u64 = 20;
 /// Like an impatient user, a walk gives the next command after this long, even if the last one is still running.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
 enum Shape {
-    Standbys,
+    Standbys(u32),
     CascadeWithArchive,
     Primaries,
+    Regions,
     Patroni,
 }
 
 /// The labs that the seeds use in turn: the name, the shape, and whether it runs in Docker.
 const LABS: [(&str, Shape, bool); 10] = [
-    ("standbys", Shape::Standbys, false),
+    ("standbys", Shape::Standbys(3), false),
     ("cascade", Shape::CascadeWithArchive, false),
     ("docker-primaries", Shape::Primaries, true),
-    ("standbys", Shape::Standbys, false),
+    ("standbys", Shape::Standbys(3), false),
     ("primaries", Shape::Primaries, false),
     ("patroni", Shape::Patroni, false),
-    ("standbys", Shape::Standbys, false),
+    ("standbys", Shape::Standbys(2), false),
     ("docker-cascade", Shape::CascadeWithArchive, true),
-    ("standbys", Shape::Standbys, false),
+    ("regions", Shape::Regions, false),
     ("cascade", Shape::CascadeWithArchive, false),
 ];
 
@@ -79,6 +86,8 @@ pub fn generate() -> Vec<Test> {
         let (name, shape, in_docker) = LABS[seed as usize % LABS.len()];
         let declaration = if in_docker {
             Declaration::of(tier).servers(DOCKER_LAB_SERVERS)
+        } else if matches!(shape, Shape::Regions) {
+            Declaration::of(tier).without_docker().servers(8)
         } else {
             Declaration::of(tier).without_docker()
         };
@@ -104,7 +113,8 @@ async fn start_lab(shape: Shape, in_docker: bool) -> Option<Harness> {
     let writer = WriterPlan::default();
     let mut topology = Topology::primary_with_standbys(3);
     match shape {
-        Shape::Standbys => {}
+        Shape::Standbys(count) => topology = Topology::primary_with_standbys(count),
+        Shape::Regions => topology = replab_scenario::load_topology("regions".as_ref()).unwrap(),
         Shape::CascadeWithArchive => {
             topology.nodes[3].upstream = Some(topology.nodes[1].name.clone());
             topology.archive = ArchiveMode::On;
@@ -154,6 +164,7 @@ impl Drop for History {
 
 pub struct Walk {
     pub harness: Harness,
+    view: RefCell<View>,
     rng: SeededRng,
     history: History,
     baseline: Baseline,
@@ -173,7 +184,11 @@ impl Walk {
             servers: topology.nodes.iter().map(|node| (node.name.to_string(), 0)).collect(),
             ..Expected::default()
         };
+        let mut view = View::default();
+        replab::app::sandboxes::prepare_view(&mut view, topology).unwrap();
+        harness.psql(&primary, guidance::CREATE_OWN_TABLE).await;
         Self {
+            view: RefCell::new(view),
             baseline: Baseline::record(&mut harness, TABLE, &primary, &expected).await,
             harness,
             rng: SeededRng::new(seed, 0),
@@ -199,10 +214,13 @@ impl Walk {
 
     /// Repairs the cluster by following the lab's advice, and checks the result.
     pub async fn finish(mut self) {
-        self.follow_advice().await;
+        // Making the primaries' copies equal may discard rows, so the losses are counted first.
+        self.follow_advice(Goal::Replicating).await;
         self.compare_screen_with_sql().await;
         self.run_after_check().await;
+        self.check_differences_are_announced().await;
         self.check_losses().await;
+        self.check_copies().await;
         self.harness.close().await;
     }
 
@@ -220,7 +238,9 @@ impl Walk {
         while self.history.commands.len() < STEPS {
             if let Some(command) = commands::draw(&self.harness.session.lab, &mut self.rng) {
                 let overlaps = self.rng.chance(OVERLAP_PERCENT);
-                self.step(command, overlaps).await.ok();
+                if self.step(command, overlaps).await.is_ok() && self.history.commands.len().is_multiple_of(4) {
+                    self.write_own_row().await;
+                }
             }
         }
     }
@@ -228,6 +248,7 @@ impl Walk {
     /// Fails if the command is refused. One that is accepted may fail, as a user's may.
     async fn step(&mut self, command: Command, overlaps: bool) -> Result<(), String> {
         let ops = self.submit(command)?;
+        self.provoke_refusal();
         if overlaps {
             self.history.commands.last_mut().unwrap().push_str(" &");
             let delay = Duration::from_millis(self.rng.below(100));
@@ -274,6 +295,7 @@ impl Walk {
     async fn wait_until(&mut self, timeout: Duration, holds: impl Fn(&Lab) -> bool) -> bool {
         let end = Instant::now() + timeout;
         let probe = |lab: &Lab| {
+            guidance::follow_lab(&mut self.view.borrow_mut(), lab);
             if holds(lab) {
                 Some(true)
             } else {
@@ -286,10 +308,12 @@ impl Walk {
     }
 
     async fn compare_screen_with_sql(&mut self) {
-        let captured = capture(&mut self.harness, &BTreeSet::new()).await;
-        if let Some(finding) = captured.findings().first() {
-            self.fail(&format!("false statement: {}\n{captured:?}", finding.text));
+        for captured in capture_groups(&mut self.harness, &BTreeSet::new()).await {
+            if let Some(finding) = captured.findings().first() {
+                self.fail(&format!("false statement: {}\n{captured:?}", finding.text));
+            }
         }
+        self.check_guidance().await;
     }
 
     fn lab(&self) -> &Lab {

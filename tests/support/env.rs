@@ -223,7 +223,7 @@ impl TestEnv {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
         command.envs(self.env()).args(words);
         // These would warn that the backend's options have no effect.
-        if !matches!(words.first(), Some(&("do" | "env" | "shell"))) {
+        if !matches!(words.first(), Some(&("do" | "env" | "psql" | "shell"))) {
             command.args(self.backend.args());
         }
         command

@@ -8,6 +8,9 @@ use super::screen::{picture, view};
 /// A sentence counts as begun if a row has this many of its first words.
 const OPENING_WORDS: usize = 5;
 
+/// A longer word, such as a path, may be broken across rows, so the check ends there.
+const LONGEST_WORD: usize = 56;
+
 /// How many of the first words are in this row.
 fn words_in(row: &str, words: &[&str]) -> usize {
     let row = row.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -33,7 +36,10 @@ fn is_whole_or_marked(rows: &[&str], mut words: &[&str]) -> bool {
 /// Whether the screen has the beginning of this text, but nowhere all of it or a mark.
 pub fn is_cut_silently(screen: &str, text: &str) -> bool {
     let rows: Vec<&str> = screen.lines().collect();
-    let words: Vec<&str> = text.split_whitespace().collect();
+    let words: Vec<&str> = text
+        .split_whitespace()
+        .take_while(|word| word.len() <= LONGEST_WORD)
+        .collect();
     let starts: Vec<usize> = (0..rows.len())
         .filter(|at| words_in(rows[*at], &words) >= OPENING_WORDS)
         .collect();

@@ -75,6 +75,39 @@ fn patroni() {
     follow_suggestions(Backend::Patroni(INSTALLED), "replab up --patroni");
 }
 
+#[lab_test(short)]
+fn the_screen_stays_true_when_the_user_improvises() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let mut terminal = Terminal::start(&env, &["up"], (120, 30));
+    terminal.until_text(":sync first 1");
+    terminal.command("slow p s1 40ms");
+    terminal.command("sync first 1 (s1, s2)");
+    terminal.until_text(":freeze s1");
+    assert!(
+        env.replab(&["psql", "p", "--", "-c", "SELECT 1"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    terminal.until_text("now none if sync");
+    terminal.until_text("now 0 writes");
+
+    terminal.command("sync any 1 (s1, s2)");
+    terminal.until_text(":kill p");
+    terminal.command("slow s1 s2 300ms");
+    terminal.command("kill p");
+    terminal.until_text("O failover");
+    terminal.keys("O");
+    terminal.until_no("O failover");
+    terminal.keys("O");
+    terminal.until_text("j to rejoin p");
+    terminal.until_no("not now");
+    leave(&env, &mut terminal);
+}
+
 /// The milliseconds that follow a label.
 fn ms_after(text: &str, label: &str) -> Option<f64> {
     text.split_once(label)?.1.split_once(" ms")?.0.trim().parse().ok()

@@ -3,6 +3,7 @@
 use insta::assert_snapshot;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
+use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_observe::addresses::AddressBook;
 use replab_pg::conninfo::{Conninfo, without_passwords};
@@ -349,4 +350,14 @@ fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
     };
     assert!(parses("smk"));
     assert!(!parses("2130706433") && !parses("0x7f000001"));
+}
+
+#[test]
+fn a_standby_of_itself_is_healthy_only_in_older_recordings() {
+    for (rules, is_healthy) in [(Rules::V4, true), (Rules::default(), false)] {
+        let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
+        lab.observe("s1", following("s1", "s1", 100));
+        assert_eq!(lab.model.status().nodes[1].healthy, is_healthy);
+    }
 }

@@ -70,3 +70,84 @@ fn newest_result_comes_to_the_front() {
     view.sync_with_sandbox(&lab.model);
     assert!(picture(&lab.model, &view, (80, 24)).contains("[Reads]"));
 }
+
+#[test]
+fn suggestion_is_skipped_while_it_makes_no_sense() {
+    let (mut lab, mut view) = sandbox();
+    let suggestions = view.suggestions.as_mut().unwrap();
+    suggestions.list[0].needs = vec!["state(p) = running".parse().unwrap()];
+    suggestions.closing_needs = vec!["state(s1) = down".parse().unwrap()];
+
+    lab.state("p", NodeState::Exited(None));
+    assert_eq!(position(&mut lab, &mut view), 1);
+    // The lab would refuse to freeze it.
+    lab.state("s2", NodeState::Exited(None));
+    assert_eq!(position(&mut lab, &mut view), 2);
+    assert!(!picture(&lab.model, &view, (80, 24)).contains("That is all."));
+
+    lab.state("p", NodeState::Running);
+    assert_eq!(position(&mut lab, &mut view), 0);
+}
+
+#[test]
+fn keys_during_startup_leave_nothing_behind() {
+    let mut lab = Lab::opened(2, None, 0);
+    let mut view = view();
+    press(&mut view, &lab.model, Key::Enter);
+    press(&mut view, &lab.model, Key::Char('k'));
+    view.sync_with_lesson(&lab.model);
+    assert!(view.toast.is_some());
+
+    lab.finish_startup();
+    view.sync_with_lesson(&lab.model);
+    assert_eq!((view.zoom, view.toast), (false, None));
+}
+
+#[test]
+fn a_notice_makes_way_for_news() {
+    let (mut lab, mut view) = sandbox();
+    press(&mut view, &lab.model, Key::Char('m'));
+    for _ in 0..3 {
+        position(&mut lab, &mut view);
+    }
+    assert!(view.toast.is_some());
+    lab.command_ok("kill s2");
+    view.sync_with_sandbox(&lab.model);
+    assert_eq!(view.toast, None);
+}
+
+#[test]
+fn a_second_enter_does_not_zoom() {
+    let (lab, mut view) = sandbox();
+    for letter in ":verify".chars() {
+        press(&mut view, &lab.model, Key::Char(letter));
+    }
+    for (ms, is_zoomed) in [(1_000, false), (1_200, false), (3_000, true)] {
+        view.key_pressed_at_ms = Some(ms);
+        press(&mut view, &lab.model, Key::Enter);
+        assert_eq!(view.zoom, is_zoomed);
+    }
+}
+
+#[test]
+fn a_second_start_does_not_stop_the_node() {
+    let (mut lab, mut view) = sandbox();
+    lab.command_ok("kill p");
+    lab.command_ok("start p");
+    assert_eq!(press(&mut view, &lab.model, Key::Char('o')), []);
+    lab.wait_ms(1_000);
+    assert_eq!(press(&mut view, &lab.model, Key::Char('o')).len(), 1);
+}
+
+#[test]
+fn the_selection_never_moves_to_the_primary_by_itself() {
+    let (mut lab, mut view) = sandbox();
+    view.sync_with_sandbox(&lab.model);
+    lab.model.groups[0].primary = Some("s1".parse().unwrap());
+    view.sync_with_sandbox(&lab.model);
+    assert_eq!(view.selected_node(lab.model.first_group()).unwrap().name.as_str(), "p");
+
+    lab.command_ok("remove p");
+    view.sync_with_sandbox(&lab.model);
+    assert_eq!(press(&mut view, &lab.model, Key::Char('k')), []);
+}

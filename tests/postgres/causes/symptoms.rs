@@ -94,6 +94,17 @@ cases! {
         run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
     lock_holds_up_replay [in_docker_18: Extended]: ("s1", Symptom::NotReplaying, "recovery-conflict"),
         conflict("READ COMMITTED", &["sql p ALTER TABLE public.stock ADD note text"]);
+    standby_streams_from_itself [in_docker_18: Extended]: ("s1", Symptom::NotConnected, "streams-from-itself"), steps([
+        append("s1", "primary_slot_name = ''", "true"),
+        reload("s1", "primary_conninfo = 'host=localhost port=$PGPORT user=replab_repl application_name=s1'"),
+    ]);
+    standby_streams_from_an_unknown_address: ("s1", Symptom::UnknownUpstream, "unknown-upstream"),
+        reload("s1", "primary_conninfo = 'host=127.1 port=$P_PORT user=replab_repl application_name=s1'");
+    pending_restart_does_not_hide_an_invalid_value [in_docker_18: Extended]: ("p", Symptom::ConfigError, "config-error"), steps([
+        reload("p", "shared_buffers = 64MB"),
+        vec![Step::Until("p", "pending-restart")],
+        reload("p", "shared_buffers = 128mb"),
+    ]);
     delayed_standby_is_behind: ("s1", Symptom::Behind, "apply-delay"), fault_of(STALE_REPLICA, "apply-delay");
     restore_command_hangs: ("s1", Symptom::NotConnected, "restore-command-hangs"), steps([
         reload("s1", "restore_command = 'until test -e $HOME/go; do sleep 0.2; done; false'"),

@@ -106,28 +106,37 @@ impl Capture {
     }
 }
 
-/// Queries the servers, reads the screen once all responding nodes have been sampled again, then queries them again.
+/// [`capture_groups`] in a lab of one group.
 pub async fn capture(harness: &mut Harness, ordered: &BTreeSet<String>) -> Capture {
+    capture_groups(harness, ordered).await.remove(0)
+}
+
+/// Queries the servers, reads each group's screen once all responding nodes have been sampled again, then queries them
+/// again.
+pub async fn capture_groups(harness: &mut Harness, ordered: &BTreeSet<String>) -> Vec<Capture> {
     let began = Instant::now();
     let before = servers::snapshot(harness).await;
     let since = harness.session.now();
     let end = Instant::now() + FRESH_WITHIN;
+    let is_fresh = |group: Model| before.keys().all(|name| sampled(group, name, since));
     harness
-        .until_true("fresh samples", |m| {
-            Instant::now() > end || before.keys().all(|name| sampled(m, name, since))
+        .until_lab("fresh samples", |lab| {
+            (Instant::now() > end || lab.iter().all(is_fresh)).then_some(())
         })
         .await;
     let window_ms = began.elapsed().as_millis() as u64;
-    let screen = Screen::of(harness.model());
+    let screens: Vec<Screen> = harness.session.lab.iter().map(Screen::of).collect();
     let after = servers::snapshot(harness).await;
-    Capture {
-        before,
+
+    let capture_of = |screen| Capture {
+        before: before.clone(),
         screen,
-        after,
+        after: after.clone(),
         since: since.0,
         window_ms,
         ordered: ordered.clone(),
-    }
+    };
+    screens.into_iter().map(capture_of).collect()
 }
 
 fn sampled(model: Model, name: &str, since: Stamp) -> bool {

@@ -106,8 +106,8 @@ SELECT json_build_object(
       'reply', extract(epoch FROM reply_time), 'reply_age', extract(epoch FROM clock_timestamp() - reply_time) * 1000)) FROM pg_stat_replication), '[]'),
   'receiver', (SELECT status FROM pg_stat_wal_receiver),
   'slots', coalesce((SELECT json_agg(json_build_object('name', slot_name, 'status', wal_status, 'active', active, 'pid', active_pid)) FROM pg_replication_slots), '[]'),
-  'waits', coalesce((SELECT json_object_agg(pid, json_build_object('began', extract(epoch FROM query_start),
-      'age', extract(epoch FROM clock_timestamp() - query_start) * 1000)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'), '{}'),
+  'waits', coalesce((SELECT json_object_agg(pid, json_build_object('began', extract(epoch FROM coalesce(query_start, state_change)),
+      'age', coalesce(extract(epoch FROM clock_timestamp() - query_start) * 1000, 0))) FROM pg_stat_activity WHERE wait_event = 'SyncRep'), '{}'),
   'backends', coalesce((SELECT json_object_agg(pid, json_build_object('state', coalesce(state, ''), 'born', extract(epoch FROM backend_start)::text)) FROM pg_stat_activity WHERE backend_type = 'client backend'), '{}'),
   'limits', (SELECT json_object_agg(name, setting::bigint) FROM pg_settings WHERE name IN
       ('max_connections', 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions', 'max_locks_per_transaction')),
@@ -121,7 +121,8 @@ pub async fn snapshot(harness: &mut Harness) -> Snapshots {
 
 /// The same with another query, which answers with one JSON value.
 pub async fn snapshot_with<T: DeserializeOwned>(harness: &mut Harness, query: &str) -> BTreeMap<String, T> {
-    let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
+    let nodes = harness.session.lab.groups.iter().flat_map(|group| &group.nodes);
+    let names: Vec<String> = nodes.map(|n| n.name.to_string()).collect();
     let reported = harness.psql_of_all(&names, query, TIMEOUT).await;
     let read = |(name, text): (String, String)| {
         let answer =

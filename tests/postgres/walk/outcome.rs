@@ -75,7 +75,7 @@ impl Walk {
         }
     }
 
-    async fn writes_on(&mut self, server: &str) -> WriteIds {
+    pub(super) async fn writes_on(&mut self, server: &str) -> WriteIds {
         let rows = self
             .harness
             .psql(server, "SELECT client, seq FROM replab.writes ORDER BY 1, 2")

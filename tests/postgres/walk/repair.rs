@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use replab_model::cluster::cause_name::CauseName;
 use replab_model::cluster::command::Command;
 use replab_model::{Lab, Model};
 
@@ -16,35 +17,56 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(100);
 /// A user needs this long to read advice, or to believe that the cluster is healthy.
 const READING_TIME: Duration = Duration::from_millis(1_500);
 
-fn advice_of(lab: &Lab) -> Vec<Command> {
-    lab.iter().flat_map(Model::advice).collect()
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// Everything works again, but the primaries' rows may differ.
+    Replicating,
+    EqualCopies,
+}
+
+fn advice_of(lab: &Lab, goal: Goal) -> Vec<Command> {
+    let is_wanted = |command: &Command| goal == Goal::EqualCopies || !command.to_string().ends_with(" all");
+    let commands = lab.iter().flat_map(Model::advice).filter(is_wanted);
+    commands.chain(fixes_for_disabled_subscriptions(lab)).collect()
+}
+
+/// No lab command enables a subscription, so the advice is SQL.
+fn fixes_for_disabled_subscriptions(lab: &Lab) -> impl Iterator<Item = Command> {
+    let problems = lab.status().nodes.into_iter().flat_map(|node| node.problems);
+    problems
+        .filter(|problem| problem.cause == CauseName::SubscriptionDisabled)
+        .flat_map(|problem| problem.fix)
+        .map(|line| format!("shell {} {}", line.node, line.script).parse().unwrap())
 }
 
 /// Whether the lab calls itself healthy, and has nothing more to do, to advise or to report.
-fn is_repaired(lab: &Lab) -> bool {
+fn is_repaired(lab: &Lab, goal: Goal) -> bool {
     let has_reported_all = |group: Model| {
         let symptoms: usize = group.nodes.iter().map(|node| node.symptoms.len()).sum();
         symptoms == group.findings().len()
     };
-    lab.shared.ops.is_empty() && lab.iter().all(has_reported_all) && lab.status().healthy && advice_of(lab).is_empty()
+    lab.shared.ops.is_empty()
+        && lab.iter().all(has_reported_all)
+        && lab.status().healthy
+        && advice_of(lab, goal).is_empty()
 }
 
 impl Walk {
     /// Follows the advice in a random order, because a user may start with any finding.
-    pub(super) async fn follow_advice(&mut self) {
+    pub(super) async fn follow_advice(&mut self, goal: Goal) {
         let mut steps = 0;
         let mut last_step_at = Instant::now();
         while last_step_at.elapsed() < RECOVERY_TIMEOUT {
-            let advice = advice_of(self.lab());
-            let was_repaired = is_repaired(self.lab());
-            self.wait_until(READING_TIME, |lab| was_repaired && !is_repaired(lab))
+            let advice = advice_of(self.lab(), goal);
+            let was_repaired = is_repaired(self.lab(), goal);
+            self.wait_until(READING_TIME, |lab| was_repaired && !is_repaired(lab, goal))
                 .await;
-            if was_repaired && is_repaired(self.lab()) {
+            if was_repaired && is_repaired(self.lab(), goal) {
                 println!("repaired in {steps} steps");
                 return;
             }
 
-            let mut lasting = advice_of(self.lab());
+            let mut lasting = advice_of(self.lab(), goal);
             lasting.retain(|command| advice.contains(command));
             let Some(command) = self.rng.pick(&lasting) else {
                 continue;
