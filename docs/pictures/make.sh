@@ -13,7 +13,7 @@ cd "$(dirname "$0")"
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 80 54 60 69 73.9 76; do set -- "$@" --svg "${moment}s"; done
+for moment in 77 54 58 66 72 74; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.
@@ -25,4 +25,4 @@ picture() { "$replab" export "$1" --quiet --size 80x24 --svg "$2" -o "$3"; }
 picture ../../assets/recordings/01-*.replab 11s standbys.svg
 picture ../../assets/recordings/07-*.replab 21.6s blocked.svg
 picture ../../assets/recordings/28-*.replab 42s conflict.svg
-picture ../../assets/recordings/31-*.replab 30s regions.svg
+picture ../../assets/recordings/31-*.replab 10s regions.svg
