@@ -9,8 +9,6 @@ missing=()
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || has initdb || missing+=(postgresql)
 # Needed to run other container engines (tests/engines/engine.sh).
 has ip || missing+=(iproute2)
-# Runs the clusters that `replab eject` writes.
-docker compose version >/dev/null 2>&1 || has docker-compose || missing+=(docker-compose)
 # The pager of the official image, for a test of the shell pane.
 has less || missing+=(less)
 # An independent check of slots, lag and the archive, in the extended suite.

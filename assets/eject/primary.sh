@@ -11,7 +11,11 @@ SQL
 
 # A separate line: "all" in the database column doesn't match replication connections (manual: The pg_hba.conf File).
 echo 'host replication replicator all scram-sha-256' >>"$PGDATA/pg_hba.conf"
-# synchronous_standby_names is set last, or the statements above would wait for standbys that don't exist yet.
-cat /setup/settings.conf >>"$PGDATA/postgresql.conf"
+# start.sh writes this file. It is included last, or the statements above could wait for standbys that don't exist yet.
+echo "include_if_exists '/etc/node.conf'" >>"$PGDATA/postgresql.conf"
+
+# With noclobber, this fails if another server has meanwhile reported that the cluster already has data.
+(set -o noclobber && echo "$NAME" >"/cluster/$GROUP")
 # Without this marker, start.sh treats the data directory as incomplete.
 touch "$PGDATA/setup.done"
+sync "/cluster/$GROUP" "$PGDATA"

@@ -29,4 +29,7 @@ SETTINGS
   mv "$new" "$PGDATA"
 fi
 
+# Recovery needs limits such as max_connections to be as high as they were on the primary.
+echo "include '/setup/$GROUP.conf'" >/etc/node.conf
+
 exec docker-entrypoint.sh postgres

@@ -6,6 +6,8 @@ use replab_model::cluster::nodes::snapshot::ClusterSnapshot;
 use replab_model::cluster::nodes::topology::{NodePlan, Topology};
 use replab_model::vocabulary::text::quote_conf_value;
 
+mod readme;
+
 /// The first node's port on this machine; each other node has the next one.
 const PORT: usize = 15_432;
 /// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished
@@ -57,12 +59,12 @@ impl EjectPlan<'_> {
         !self.topology().archive.is_off()
     }
 
-    fn restored_copy_port(&self) -> usize {
-        PORT + self.topology().nodes.len()
+    fn first_primary(&self) -> &str {
+        self.topology().primary().map_or("p", NodeName::as_str)
     }
 
-    fn needs_settings_file(&self, node: &NodePlan) -> bool {
-        node.upstream.is_none() || self.cluster.node_settings.contains_key(&node.name)
+    fn restored_copy_port(&self) -> usize {
+        PORT + self.topology().nodes.len()
     }
 
     pub fn files(&self) -> Vec<EjectedFile> {
@@ -83,17 +85,16 @@ impl EjectPlan<'_> {
             file(".env", 0o600, secrets),
             file("primary.sh", 0o755, include_str!("assets/eject/primary.sh").to_owned()),
             file("start.sh", 0o755, include_str!("assets/eject/start.sh").to_owned()),
+            file("health.sh", 0o755, include_str!("assets/eject/health.sh").to_owned()),
             file("README.md", 0o644, self.render_readme()),
         ];
 
         for node in &self.topology().nodes {
-            if self.needs_settings_file(node) {
-                files.push(file(
-                    &format!("{}.conf", node.name),
-                    0o644,
-                    self.render_node_settings(node),
-                ));
-            }
+            files.push(file(
+                &format!("{}.conf", node.name),
+                0o644,
+                self.render_node_settings(node),
+            ));
         }
 
         if self.has_subscriptions() {
@@ -111,7 +112,13 @@ impl EjectPlan<'_> {
     }
 
     fn render_node_settings(&self, node: &NodePlan) -> String {
-        let mut text = format!("\n# {}: settings that differ from PostgreSQL's defaults.\n", node.name);
+        let mut text = format!(
+            "# The settings of {}. After a change, run `docker compose restart`.\n",
+            node.name
+        );
+        if let Some(upstream) = &node.upstream {
+            text += &format!("include '{upstream}.conf'\n");
+        }
         let mut line = |name: &str, value: &str| text += &format!("{name} = {}\n", quote_conf_value(value));
         if node.upstream.is_none() {
             if self.has_subscriptions() {
@@ -166,23 +173,19 @@ impl EjectPlan<'_> {
                 text += &format!("      UPSTREAM: {upstream}\n");
             }
 
-            text += "    entrypoint: [\"/start.sh\"]\n";
+            text += "    entrypoint: [\"/setup/start.sh\"]\n";
             text += &format!("    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n");
             if self.has_archive() {
                 text += "      - store:/store\n";
             }
 
-            // `z` is for SELinux, which lets no container read them otherwise.
-            text += "      - ./start.sh:/start.sh:ro,z\n";
+            // A mounted file would keep its old text if an editor replaced it. Without `z`, SELinux denies access.
+            text += "      - .:/setup:ro,z\n";
             if upstream.is_none() {
                 text += "      - ./primary.sh:/docker-entrypoint-initdb.d/primary.sh:ro,z\n";
             }
-            if self.needs_settings_file(node) {
-                text += &format!("      - ./{name}.conf:/setup/settings.conf:ro,z\n");
-            }
 
-            // The check uses TCP, because a new server already answers on its Unix socket while it is still set up.
-            text += "    healthcheck:\n      test: [\"CMD\", \"pg_isready\", \"--host=127.0.0.1\", \"--username=postgres\"]\n      interval: 1s\n      retries: 60\n\n";
+            text += "    healthcheck:\n      test: [\"CMD\", \"/setup/health.sh\"]\n      interval: 2s\n      start_period: 1m\n\n";
         }
 
         if self.has_archive() {
@@ -208,10 +211,11 @@ impl EjectPlan<'_> {
     fn render_restored_copy_service(&self) -> String {
         let image = self.image;
         let port = self.restored_copy_port();
+        let group = self.first_primary();
         format!(
             "  restored-copy:\n    image: {image}\n    profiles: [\"restore\"]\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
-             PGDATA: /restored\n      BACKUP: ${{BACKUP:-}}\n      TARGET: ${{TARGET:-}}\n    entrypoint: [\"/restore.sh\"]\n    volumes:\n      \
-             - store:/store:ro\n      - ./restore.sh:/restore.sh:ro,z\n\n"
+             PGDATA: /restored\n      GROUP: {group}\n      BACKUP: ${{BACKUP:-}}\n      TARGET: ${{TARGET:-}}\n    entrypoint: [\"/setup/restore.sh\"]\n    volumes:\n      \
+             - store:/store:ro\n      - .:/setup:ro,z\n\n"
         )
     }
 
@@ -239,81 +243,6 @@ impl EjectPlan<'_> {
             .subscription_pairs()
             .map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
         include_str!("assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
-    }
-
-    /// How to add a table later: a subscription ignores it until it is refreshed.
-    fn add_table_instructions(&self) -> String {
-        let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
-        let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
-        let primaries: Vec<&NodeName> = self.topology().primaries().collect();
-        for node in &primaries {
-            text += &psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'");
-        }
-
-        for node in primaries {
-            let incoming = self.subscription_pairs().filter(|(_, to, _)| *to == node);
-            let refresh = |(from, to, _)| {
-                format!(" -c 'ALTER SUBSCRIPTION {from}_to_{to} REFRESH PUBLICATION WITH (copy_data = false)'")
-            };
-            let refreshes: String = incoming.map(refresh).collect();
-            if !refreshes.is_empty() {
-                text += &psql(node, &refreshes);
-            }
-        }
-
-        text += "\nIf a row arrives for a missing table, the subscription stops, and its publisher keeps all WAL from then on. \
-                 The same commands resume it. Rows written before that may be missing there.\n";
-        text
-    }
-
-    fn render_readme(&self) -> String {
-        let first = self.topology().primary().map_or("p", |name| name.as_str());
-        let mut text = format!(
-            "# Your cluster\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
-            self.major
-        );
-        if self.has_subscriptions() {
-            text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
-        }
-
-        text += &format!(
-            "    docker compose exec {first} psql -U postgres -c 'TABLE pg_stat_replication'\n    docker compose down -v      # removes all of it, data too\n\n\
-             | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
-        );
-        for (number, node) in self.topology().nodes.iter().enumerate() {
-            let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
-            text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
-        }
-
-        for distance in &self.topology().distances {
-            let [a, b] = &distance.between;
-            let ms = distance.round_trip_us as f64 / 1e3;
-            text += &format!(
-                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here there is no added latency.\n"
-            );
-        }
-
-        text += &include_str!("assets/eject/later.md").replace("PROJECT", self.project);
-        if self.image.starts_with("replab/") {
-            let image = self.image;
-            let major = self.major;
-            text += &format!(
-                "\nreplab built the image `{image}`, and no registry has it. On another machine write `image: postgres:{major}` in `compose.yaml`.\n"
-            );
-        }
-
-        if self.has_subscriptions() {
-            text += "\nSubscriptions don't follow a promotion: recreate them.\n";
-            text += &self.add_table_instructions();
-        }
-
-        if self.has_archive() {
-            let port = self.restored_copy_port().to_string();
-            text += &include_str!("assets/eject/archive.md")
-                .replace("PRIMARY", first)
-                .replace("COPY_PORT", &port);
-        }
-        text
     }
 }
 

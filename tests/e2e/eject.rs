@@ -1,98 +1,16 @@
 //! What `eject` writes runs without replab: with Docker Compose alone every standby streams under the rule, and every
 //! subscription brings rows.
 
+mod cluster;
+mod everyday;
+
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use self::cluster::Cluster;
 use super::applications::Lab;
 use crate::support::env::Backend;
-
-/// Two `initdb`s in new containers can take more than a minute beside the other tests.
-const TIMEOUT: Duration = Duration::from_mins(4);
-
-/// A cluster started from its files; removed with its data on drop.
-struct Cluster<'a>(&'a Path);
-
-impl Cluster<'_> {
-    /// The plugin where there is one, else the older program.
-    fn compose(&self, words: &[&str]) -> (bool, String) {
-        let has_plugin = Command::new("docker")
-            .args(["compose", "version"])
-            .output()
-            .is_ok_and(|o| o.status.success());
-        let mut command = Command::new(if has_plugin { "docker" } else { "docker-compose" });
-        let output = command
-            .args(has_plugin.then_some("compose"))
-            .args(words)
-            .current_dir(self.0)
-            .output();
-        let output = output.expect("Docker Compose: apt-get install docker-compose");
-        (
-            output.status.success(),
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
-                .trim()
-                .to_owned(),
-        )
-    }
-
-    /// Types the README's command that contains this text.
-    fn run_from_readme(&self, part: &str) -> String {
-        let readme = std::fs::read_to_string(self.0.join("README.md")).unwrap();
-        let line = readme
-            .lines()
-            .find(|line| line.starts_with("    ") && line.contains(part))
-            .expect(part);
-        let has_plugin = Command::new("docker")
-            .args(["compose", "version"])
-            .output()
-            .is_ok_and(|o| o.status.success());
-        let line = line.replace("compose exec", "compose exec -T");
-        let line = if has_plugin {
-            line
-        } else {
-            line.replace("docker compose", "docker-compose")
-        };
-
-        let output = Command::new("sh")
-            .args(["-c", &line])
-            .current_dir(self.0)
-            .output()
-            .unwrap();
-
-        assert!(
-            output.status.success(),
-            "{line}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    }
-
-    fn until(&self, node: &str, sql: &str, wanted: &str) {
-        let end = Instant::now() + TIMEOUT;
-        loop {
-            let (_, printed) = self.compose(&["exec", "-T", node, "psql", "-U", "postgres", "-Atc", sql]);
-            if printed == wanted {
-                return;
-            }
-
-            assert!(
-                Instant::now() < end,
-                "{node}, {sql}: {printed}\n{}",
-                self.compose(&["logs", "--tail", "20"]).1
-            );
-            std::thread::sleep(Duration::from_millis(200));
-        }
-    }
-}
-
-impl Drop for Cluster<'_> {
-    fn drop(&mut self) {
-        self.compose(&["rm", "-sfv", "restored-copy"]);
-        self.compose(&["down", "-v"]);
-    }
-}
 
 fn eject(dir: &Path, image: &str, words: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -125,61 +43,13 @@ fn settings_and_the_rule_reach_the_ejected_files() {
     }
 }
 
-/// Whether Docker Compose is here; if not, the test is skipped.
-fn has_compose() -> bool {
-    let answers = |program: &str, words: &[&str]| {
-        Command::new(program)
-            .args(words)
-            .output()
-            .is_ok_and(|output| output.status.success())
-    };
-    let found = answers("docker", &["compose", "version"]) || answers("docker-compose", &["version"]);
-    crate::support::skip::require(found, "needs Docker Compose")
-}
-
-/// A crashed primary doesn't restart as a second primary; it must be rebuilt as a standby.
-fn rejoins_as_standby(cluster: &Cluster<'_>) {
-    cluster.compose(&["kill", "p"]);
-    cluster.until("s1", "SELECT pg_promote()", "t");
-    cluster.compose(&["up", "-d", "p"]);
-    let end = Instant::now() + TIMEOUT;
-    while !cluster
-        .compose(&["logs", "p"])
-        .1
-        .contains("s1 was promoted. p does not start")
-    {
-        assert!(Instant::now() < end, "{}", cluster.compose(&["logs", "p"]).1);
-    }
-
-    cluster.compose(&["rm", "-sfv", "p"]);
-    let readme = std::fs::read_to_string(cluster.0.join("README.md")).unwrap();
-    let volume = readme
-        .split("docker volume rm ")
-        .nth(1)
-        .unwrap()
-        .split("NODE")
-        .next()
-        .unwrap()
-        .to_owned()
-        + "p-data";
-    let removed = Command::new("docker").args(["volume", "rm", &volume]).output().unwrap();
-    assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
-    cluster.compose(&["up", "-d", "p"]);
-    cluster.until(
-        "s1",
-        "SELECT count(*) FROM pg_stat_replication WHERE application_name = 'p'",
-        "1",
-    );
-}
-
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
 #[lab_test(extended)]
 fn ejected_cluster_archives_and_restores() {
-    if !Backend::Docker(18).is_available() || !has_compose() {
+    if !Backend::Docker(18).is_available() {
         return;
     }
 
-    let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-archive");
     eject(
@@ -187,8 +57,8 @@ fn ejected_cluster_archives_and_restores() {
         "replab/postgres:18",
         &["--standbys", "1", "--sync", "any 1 (s1)", "--archive=always"],
     );
-    let cluster = Cluster(&dir);
-    assert!(cluster.compose(&["up", "-d"]).0);
+    let cluster = Cluster::new(&dir);
+    cluster.run("docker compose up -d");
 
     // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
     let state = "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'";
@@ -221,31 +91,18 @@ fn ejected_cluster_archives_and_restores() {
         "0",
     );
     cluster.run_from_readme("rm -sfv restored-copy");
-    let mut latest = Command::new("sh");
-    let up = "docker compose up -d restored-copy || docker-compose up -d restored-copy";
-    assert!(
-        latest
-            .args(["-c", up])
-            .env("BACKUP", "b1")
-            .current_dir(&dir)
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    cluster.run("BACKUP=b1 docker compose up -d restored-copy");
     let state = "SELECT pg_is_in_recovery(), string_agg(note, ' ' ORDER BY note) FROM notes";
     cluster.until("restored-copy", state, "f|after before");
 }
 
-/// One after the other: both use the same ports.
 #[lab_test(extended)]
 fn ejected_cluster_runs_without_replab() {
     // 17 keeps its data in a different directory than 18.
-    if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() || !has_compose() {
+    if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() {
         return;
     }
 
-    let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-not-started");
     eject(
@@ -280,16 +137,14 @@ fn ejected_cluster_runs_without_replab() {
     assert!(!lab.call(&["do", &eject_it]).status.success(), "there are files by now");
     lab.close();
     {
-        let cluster = Cluster(&dir);
+        let cluster = Cluster::new(&dir);
         // Simulates a container killed during its initial copy.
         let half = r#"mkdir -p "$PGDATA" && echo 18 >"$PGDATA/PG_VERSION""#;
         for node in ["p", "s1"] {
-            let (done, printed) =
-                cluster.compose(&["run", "--rm", "--no-deps", "--entrypoint", "sh", node, "-c", half]);
-            assert!(done, "{printed}");
+            cluster.run(&format!("docker compose run --rm --entrypoint sh {node} -c '{half}'"));
         }
 
-        assert!(cluster.compose(&["up", "-d"]).0);
+        cluster.run("docker compose up -d");
         let senders = "SELECT string_agg(application_name || ' ' || sync_state, ', ' ORDER BY application_name) FROM pg_stat_replication";
         cluster.until("p", senders, "s1 sync, s2 potential");
         cluster.until("p", "SHOW work_mem", "8MB");
@@ -298,7 +153,6 @@ fn ejected_cluster_runs_without_replab() {
             "SELECT current_setting('hot_standby_feedback') || count(*) FROM pg_stat_replication",
             "on1",
         );
-        rejoins_as_standby(&cluster);
     }
     let dir = tmp.path().join("replab-ejected-masters");
     let topology = tmp.path().join("two.toml");
@@ -312,25 +166,15 @@ fn ejected_cluster_runs_without_replab() {
     )
     .unwrap();
     eject(&dir, "replab/postgres:17", &["--topology", topology.to_str().unwrap()]);
-    let cluster = Cluster(&dir);
-    assert!(cluster.compose(&["up", "-d"]).0);
+    let cluster = Cluster::new(&dir);
+    cluster.run("docker compose up -d");
     for (node, is_standby) in [("a", "f"), ("b", "f"), ("a1", "t"), ("b1", "t")] {
         cluster.until(node, "SELECT pg_is_in_recovery()", is_standby);
     }
 
-    let joined = Command::new("sh").arg(dir.join("subscribe.sh")).output().unwrap();
-    assert!(joined.status.success(), "{}", String::from_utf8_lossy(&joined.stderr));
+    cluster.run_from_readme("sh subscribe.sh");
     for node in ["a", "b"] {
-        cluster.compose(&[
-            "exec",
-            "-T",
-            node,
-            "psql",
-            "-U",
-            "postgres",
-            "-c",
-            "INSERT INTO notes (note) VALUES ('x')",
-        ]);
+        cluster.until(node, "INSERT INTO notes (note) VALUES ('x')", "INSERT 0 1");
     }
 
     for node in ["a", "b", "a1", "b1"] {

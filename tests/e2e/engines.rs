@@ -147,8 +147,7 @@ fn rootless_podman_5_needs_no_freezer() {
     assert!(printed.contains("lesson 10 ended with 0"), "{printed}");
 }
 
-/// The present Docker Compose, as a plugin of Docker has it, takes the files of `eject`; the old one does in
-/// `tests/e2e/eject.rs`.
+/// The files of `eject` also run on a current engine.
 #[lab_test(short)]
 fn compose_2_runs_ejected_cluster() {
     let script = r#"set -e

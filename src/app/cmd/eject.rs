@@ -122,6 +122,9 @@ fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, imag
     };
 
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
+    // PostgreSQL reads its settings from this directory, as another user.
+    std::fs::set_permissions(dir, Permissions::from_mode(0o755))
+        .map_err(|e| format!("can't make {name} readable: {e}"))?;
     for file in plan.files() {
         write_ejected_file(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
     }

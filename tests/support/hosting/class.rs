@@ -26,13 +26,18 @@ pub struct Class {
     pub settings: Vec<(&'static str, String)>,
 }
 
+/// The value of `DOCKER_CONFIG` with which Docker finds Compose 2, which is downloaded if it isn't installed.
+pub fn compose_config() -> String {
+    let mut find_compose = Command::new(repository_file("tests/hosting/compose.sh"));
+    find_compose.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("compose"));
+    output_of(&mut find_compose)
+}
+
 impl Class {
     /// Prepares a class folder in `dir`, and starts nothing yet.
     pub fn new(dir: &Path, image: &str, students: &[&str]) -> Self {
-        let mut find_compose = Command::new(repository_file("tests/hosting/compose.sh"));
-        find_compose.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("compose"));
         let class = Self {
-            docker_config: output_of(&mut find_compose),
+            docker_config: compose_config(),
             resources: Resources::new(),
             dir: dir.to_owned(),
             image: image.to_owned(),

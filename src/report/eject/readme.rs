@@ -1,0 +1,141 @@
+//! The README of an ejected cluster, whose commands have that cluster's names.
+
+use replab_model::NodeName;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::vocabulary::text::quote_conf_value;
+
+use super::{EjectPlan, PORT};
+
+impl EjectPlan<'_> {
+    /// The sections about the rule and about failovers; None if the first primary has no standby.
+    fn failover_instructions(&self) -> Option<String> {
+        let primary = self.topology().primary()?;
+        let nodes = &self.topology().nodes;
+        let successor = &nodes.iter().find(|node| node.upstream.as_ref() == Some(primary))?.name;
+        let group = nodes.iter().filter(|node| self.primary_of(node) == primary);
+        let all_except = |name: &NodeName| -> Vec<&str> {
+            group
+                .clone()
+                .filter(|node| node.name != *name)
+                .map(|node| node.name.as_str())
+                .collect()
+        };
+        let standbys = all_except(primary);
+
+        let mut rule = match self
+            .cluster
+            .rules
+            .get(primary)
+            .and_then(|text| SyncRule::from_setting(text))
+        {
+            Some(rule) if rule.is_on() => rule,
+            _ => SyncRule::Any(1, standbys.iter().map(ToString::to_string).collect()),
+        };
+        if !rule.matches_standby(primary.as_str())
+            && let SyncRule::First(_, names) | SyncRule::Any(_, names) = &mut rule
+        {
+            names.push(primary.to_string());
+        }
+
+        let text = include_str!("../assets/eject/failover.md")
+            .replace("{standby}", successor.as_str())
+            .replace("{standbys}", &standbys.join(" "))
+            .replace("{new_standbys}", &all_except(successor).join(" "))
+            .replace("{list}", &format!("{}, {primary}", standbys.join(", ")))
+            .replace(
+                "{rule}",
+                &escape_for_double_quotes(&quote_conf_value(&rule.to_setting_value())),
+            );
+        Some(text)
+    }
+
+    /// How to add a table later: a subscription ignores it until it is refreshed.
+    fn add_table_instructions(&self) -> String {
+        let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
+        let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
+        let primaries: Vec<&NodeName> = self.topology().primaries().collect();
+        for node in &primaries {
+            text += &psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'");
+        }
+
+        for node in primaries {
+            let incoming = self.subscription_pairs().filter(|(_, to, _)| *to == node);
+            let refresh = |(from, to, _)| {
+                format!(" -c 'ALTER SUBSCRIPTION {from}_to_{to} REFRESH PUBLICATION WITH (copy_data = false)'")
+            };
+            let refreshes: String = incoming.map(refresh).collect();
+            if !refreshes.is_empty() {
+                text += &psql(node, &refreshes);
+            }
+        }
+
+        text += "\nIf a row arrives for a missing table, the subscription stops, and its publisher keeps all WAL from then on. \
+                 The same commands resume it. Rows written before that may be missing there.\n";
+        text
+    }
+
+    pub(super) fn render_readme(&self) -> String {
+        let first = self.first_primary();
+        let mut text = format!(
+            "# Your cluster\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
+            self.major
+        );
+        if self.has_subscriptions() {
+            text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
+        }
+
+        text += &format!(
+            "    docker compose exec {first} psql -U postgres -c 'TABLE pg_stat_replication'\n\n\
+             The table `notes` is there for you to try. `docker compose down` keeps the data. `docker compose down -v` deletes all of it, so that you can start again.\n\n\
+             | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
+        );
+        for (number, node) in self.topology().nodes.iter().enumerate() {
+            let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
+            text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
+        }
+
+        for distance in &self.topology().distances {
+            let [a, b] = &distance.between;
+            let ms = distance.round_trip_us as f64 / 1e3;
+            text += &format!(
+                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here there is no added latency.\n"
+            );
+        }
+
+        if self.image.starts_with("replab/") {
+            let image = self.image;
+            let major = self.major;
+            text += &format!(
+                "\nreplab built the image `{image}`, and no registry has it. On another machine write `image: postgres:{major}` in `compose.yaml`.\n"
+            );
+        }
+
+        text += include_str!("../assets/eject/settings.md");
+        text.extend(self.failover_instructions());
+        text += include_str!("../assets/eject/trouble.md");
+        if self.has_subscriptions() {
+            text += "\n## Subscriptions\n\nSubscriptions don't follow a promotion, so recreate them, and compare the primaries' rows. \
+                     After you change `replicator`'s password on all primaries, put it into each subscription with \
+                     `ALTER SUBSCRIPTION … CONNECTION`.\n";
+            text += &self.add_table_instructions();
+        }
+
+        if self.has_archive() {
+            let port = self.restored_copy_port().to_string();
+            text += &include_str!("../assets/eject/archive.md").replace("{port}", &port);
+        }
+        text.replace("{primary}", first)
+    }
+}
+
+/// A rule may come from a recording, so it must stay text in the reader's shell.
+fn escape_for_double_quotes(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if "\"$`\\".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
+}
