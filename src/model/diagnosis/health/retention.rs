@@ -84,8 +84,11 @@ impl<'a> Model<'a> {
         let why = match self.node(&name) {
             _ if row.logical => {
                 let mut planned = self.shared.subscription_status.iter();
-                let publisher = &planned.find(|status| status.name() == row.name)?.publisher;
-                if *publisher == server.name || row.copy.is_some() {
+                let status = planned.find(|status| status.name() == row.name)?;
+                let publisher = &status.publisher;
+                // A new primary's slot keeps the rows for a subscription that hasn't been moved there yet.
+                let is_next_publisher = self.shared.primaries.get(&status.from) == Some(&server.name);
+                if *publisher == server.name || is_next_publisher || row.copy.is_some() {
                     return None;
                 }
                 format!("is connected to {publisher} now")
