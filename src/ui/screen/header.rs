@@ -34,6 +34,9 @@ const MINOR_SPANS: usize = 6;
 /// The rule gets this many columns before the version and the runtime get any.
 const RESERVED_RULE_WIDTH: usize = 40;
 
+/// On a narrower screen, the rule needs that key's room.
+const MIN_WIDTH_FOR_GROUP_KEY: u16 = 70;
+
 /// With fewer columns for its text, a fault's badge is replaced by the number of faults.
 const MIN_BADGE_WIDTH: usize = 12;
 
@@ -51,7 +54,11 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     }
     let available = usize::from(area.width).saturating_sub(right.width() + 1);
 
-    let key = if has_keys { " (g: next)" } else { "" };
+    let key = if has_keys && area.width >= MIN_WIDTH_FOR_GROUP_KEY {
+        " (g: next)"
+    } else {
+        ""
+    };
     let group = model
         .group_name
         .as_ref()
