@@ -238,6 +238,27 @@ async fn subscription_to_a_former_primary_is_reconnected() {
     walk.finish().await;
 }
 
+#[lab_test(extended, multi_thread, servers = 4)]
+async fn subscription_to_a_rejoined_primary_stays_a_problem_without_a_heartbeat() {
+    let Some(harness) = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await
+    else {
+        return;
+    };
+    let mut walk = after(
+        harness,
+        "heartbeat off; stop b; kill a; failover in a; rejoin a; start b",
+    )
+    .await;
+    until_finding(&mut walk, Symptom::NotConnected, "former-primary").await;
+    for _ in 0..5 {
+        until_more_writes(&mut walk).await;
+        assert!(!walk.harness.session.lab.status().healthy);
+        let findings = walk.harness.model().findings();
+        assert!(findings.iter().all(|finding| finding.symptom != Symptom::SlotAbandoned));
+    }
+    walk.finish().await;
+}
+
 #[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
 async fn nodes_whose_containers_were_removed_are_replaced() {
     let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), WriterPlan::default()).await else {

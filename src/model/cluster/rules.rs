@@ -148,6 +148,12 @@ impl Rules {
         self >= Self::V4
     }
 
+    /// Whether, without a heartbeat, a worker that keeps failing to connect is idle. Before, it was connected whenever a
+    /// sample saw it.
+    pub(crate) fn notices_restarting_workers(self) -> bool {
+        self >= Self::V5
+    }
+
     /// Whether a standby that streams from itself has a problem. Before, it was healthy.
     pub(crate) fn reports_streaming_from_itself(self) -> bool {
         self >= Self::V5

@@ -209,7 +209,9 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
 
     // A failure is over once a change has arrived that was sent after it.
     let last_arrival_sent_at = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
-    let fails = failed_at > Some(last_arrival_sent_at) && !is_unreachable;
+    let has_recent_error = failed_at > Some(last_arrival_sent_at);
+    let fails = has_recent_error && !is_unreachable;
+    let is_restarting = has_recent_error && !source.heartbeat && lab.shared.rules.notices_restarting_workers();
 
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
@@ -218,7 +220,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         (Some(row), _) if !row.enabled => State::Disabled,
         _ if fails => State::Failing,
         (_, Some(age)) if age < late_us => State::Streaming,
-        (Some(row), _) if !row.running => State::Idle,
+        (Some(row), _) if !row.running || is_restarting => State::Idle,
         (_, None) => State::Connected,
         (_, Some(_)) => State::Silent,
     };
