@@ -28,6 +28,8 @@ pub struct Subscriptions {
     placed: Mutex<Vec<ResolvedSubscription>>,
     /// Subscribers that moved to a new primary without a slot for them, until that is reported.
     moved_without_slot: Mutex<Vec<GroupName>>,
+    /// The subscriptions that a switchover couldn't move, by name, with their new publisher.
+    missed_switchover: Mutex<BTreeMap<String, NodeName>>,
     /// Standbys that may not copy slots yet, with their own setting from before ([`failover::spawn_slot_sync`]).
     held_slot_sync: Mutex<BTreeMap<NodeName, Option<Setting>>>,
 }
@@ -36,6 +38,7 @@ impl Subscriptions {
     /// Forgets what a failover or a rejoin had yet to do when a reset cancelled it.
     pub fn forget_pending_changes(&self) {
         lock_ignoring_poison(&self.moved_without_slot).clear();
+        lock_ignoring_poison(&self.missed_switchover).clear();
         lock_ignoring_poison(&self.held_slot_sync).clear();
     }
 

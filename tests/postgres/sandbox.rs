@@ -259,6 +259,19 @@ async fn subscription_to_a_rejoined_primary_stays_a_problem_without_a_heartbeat(
     walk.finish().await;
 }
 
+#[lab_test(extended, multi_thread, servers = 4)]
+async fn subscriber_that_missed_a_switchover_gets_each_row_once() {
+    let Some(harness) = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await
+    else {
+        return;
+    };
+    let mut walk = after(harness, "stop b; switchover a1; start b").await;
+    until_more_writes(&mut walk).await;
+    complete(&mut walk, "reconnect in a").await;
+    assert_eq!(walk.differences().await, []);
+    walk.finish().await;
+}
+
 #[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
 async fn nodes_whose_containers_were_removed_are_replaced() {
     let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), WriterPlan::default()).await else {

@@ -221,6 +221,7 @@ pub async fn move_subscribers(op: &Operation, old: &NodeName, node: &NodeName) {
             Ok(false) => {}
             Err(why) => {
                 tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later");
+                lock_ignoring_poison(&op.lab.subscriptions.missed_switchover).insert(moved.plan.name(), node.clone());
             }
         }
     }
@@ -249,8 +250,13 @@ async fn repoint_creating_missing_slot(op: &Operation, node: &NodeName, moved: &
         recreated = !is_moved && !control.has_row(&sql::is_synced_slot(&name)).await?;
 
         let fork = control.fork_point(control.sample().await?.timeline).await?;
+        // After a switchover, whatever the old primary has sent from beyond the fork is its successor's WAL.
+        let has_same_history = lock_ignoring_poison(&lab.subscriptions.missed_switchover).get(&name) == Some(publisher);
         // Only once: a subscriber that is rewound twice receives duplicates.
-        if !is_moved && let Some(fork) = fork {
+        if !is_moved
+            && !has_same_history
+            && let Some(fork) = fork
+        {
             rewind_replication_origin(op, subscriber, &name, fork).await?;
         }
     }
@@ -259,6 +265,7 @@ async fn repoint_creating_missing_slot(op: &Operation, node: &NodeName, moved: &
     op.run_apart_and_show_sql(subscriber, &sql::set_subscription_conninfo(&name, &conninfo))
         .await?;
     session::run_apart(lab, subscriber, &sql::enable_subscription(&name, true)).await?;
+    lock_ignoring_poison(&lab.subscriptions.missed_switchover).remove(&name);
 
     if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed)
         .iter_mut()
