@@ -5,6 +5,7 @@ use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::{Lab, Model};
@@ -29,6 +30,7 @@ everywhere! { WriterPlan::default();
     loss_after_a_rule_change_is_announced [as_processes: Short];
     loss_is_announced_while_an_election_waits;
     cut_off_clients_are_reported;
+    other_primarys_wal_does_not_hide_a_loss;
     removed_standby_that_the_rule_lists_is_reported;
     cut_that_misses_a_direct_connection_says_so [in_docker_18: Extended];
     paused_standby_that_cannot_reconnect_is_explained;
@@ -388,6 +390,25 @@ async fn rows_behind_a_cut_between_primaries_are_lag_and_not_lost() {
     let screen = picture(lab, &view(), (80, 24));
     let lag = screen.split_once("max lag ").unwrap().1;
     assert_eq!(lag.split(' ').nth(1), Some("kB"), "{screen}");
+    walk.finish().await;
+}
+
+async fn other_primarys_wal_does_not_hide_a_loss(harness: Harness) {
+    let mut walk = after(
+        harness,
+        "promote s2; sql p CREATE TABLE replab.ahead AS SELECT generate_series(1, 20000)",
+    )
+    .await;
+    until_more_writes(&mut walk).await;
+    let Some(Takeover::By {
+        missing_writes,
+        may_lack_more,
+        ..
+    }) = walk.harness.model().takeover()
+    else {
+        panic!("s1 could be promoted");
+    };
+    assert!(missing_writes > 0 || may_lack_more);
     walk.finish().await;
 }
 

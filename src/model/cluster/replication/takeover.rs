@@ -125,6 +125,7 @@ impl Model<'_> {
                 let has_guaranteed = loss_risk.is_none() && rule.as_ref().is_some_and(SyncRule::is_on);
                 let winner = self.node(&node)?;
                 let position = reported_wal.max(own_position_before(winner, primary).unwrap_or_default());
+                let position = unfollowed_fork(winner, primary).map_or(position, |fork| fork.min(position));
                 Some(self.takeover_by(winner, position, end, has_guaranteed))
             }
         }
@@ -146,6 +147,16 @@ impl Model<'_> {
             missing_bytes: end.bytes_ahead_of(sent),
         }
     }
+}
+
+/// Where the primary's timeline began, if the standby is still on an earlier one. Any WAL that it has beyond that point
+/// is another primary's.
+fn unfollowed_fork(standby: &Node, primary: &Node) -> Option<Lsn> {
+    let is_on_earlier_timeline = standby.sample.as_ref()?.timeline < primary.sample.as_ref()?.timeline;
+    primary
+        .setup()?
+        .fork
+        .filter(|_| is_on_earlier_timeline && standby.history != primary.history)
 }
 
 /// The WAL that a standby had by its own account when the primary was last sampled. Over a slow link, that is more than
