@@ -1,5 +1,6 @@
 #!/bin/sh
 # Starts the server $NAME. At the first start, initdb and primary.sh create the primary, and each standby copies its upstream.
+# compose.yaml sets GROUP to the name of the original primary, and UPSTREAM to the server that this one originally followed.
 # README.md says when to run this with the argument `rebuild` or `make-primary`. It never deletes a database.
 set -eu
 
@@ -13,10 +14,11 @@ is_standby() { [ -e "$PGDATA/standby.signal" ]; }
 move_data_aside() { [ ! -e "$PGDATA" ] || mv -v "$PGDATA" "$PGDATA-$(date +%F-%H%M%S)"; }
 
 # The server inherits this lock, so its files can't be replaced while it is running.
-exec 9</data
+exec 9<"$(dirname "$PGDATA")"
 flock -n 9 || refuse "$NAME is running, so stop it first."
 
 # This file on a shared volume names the primary. It exists from the moment that the cluster has data.
+# If that volume was lost, the file comes back empty, which means that the primary is unknown.
 primary_file=/cluster/$GROUP
 if has_data; then touch "$primary_file"; fi
 chown -R postgres /cluster
@@ -39,7 +41,7 @@ recovery_end_command = 'echo $NAME >$primary_file'
 include '/setup/$NAME.conf'
 SETTINGS
 
-# The slot makes the upstream keep its WAL while this standby is down.
+# The slot makes the upstream keep its WAL while this standby is down. pg_receivewal is only used to create or drop it.
 slot() { pg_receivewal --dbname="$conninfo" --slot="$NAME" "$@" 2>/dev/null; }
 
 # A standby has to start as a copy, because separately initialised servers can't replicate from each other.
@@ -71,7 +73,7 @@ case ${1:-} in
 esac
 
 if is_standby; then
-  # A new primary has no slots.
+  # A new primary has no slots. This retries in the background, so that the standby can start while its upstream is down.
   until slot --create-slot --if-not-exists; do sleep 1; done &
 elif [ -z "$primary" ]; then
   refuse "$NAME does not start, because it is unknown which server is the primary."
@@ -81,7 +83,7 @@ elif [ "$primary" = "$NAME" ]; then
   [ ! -e "$primary_file" ] || refuse "$NAME is the primary, but its data is gone. It does not start, because it would be empty."
   move_data_aside
 elif ! copy_upstream; then
-  # The upstream may still be starting.
+  # The upstream may still be starting, so run this script again.
   sleep 1
   exec "$0"
 fi

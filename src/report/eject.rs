@@ -10,9 +10,6 @@ mod readme;
 
 /// The first node's port on this machine; each other node has the next one.
 const PORT: usize = 15_432;
-/// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished
-/// base backup can replace.
-const VOLUME: &str = "/data";
 /// PostgreSQL's defaults for the limits of [`Topology::required_limits`], in its order.
 const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
 /// Added to each limit: base backups and first copies of tables need senders, slots and workers, too.
@@ -61,6 +58,16 @@ impl EjectPlan<'_> {
 
     fn first_primary(&self) -> &str {
         self.topology().primary().map_or("p", NodeName::as_str)
+    }
+
+    /// Where the image expects a volume. Unless one is mounted there, Docker creates another for each container, and
+    /// `down` leaves it behind. The data is in a directory below it, which a finished base backup can replace.
+    fn volume_path(&self) -> &'static str {
+        if self.major >= 18 {
+            "/var/lib/postgresql"
+        } else {
+            "/var/lib/postgresql/data"
+        }
     }
 
     fn restored_copy_port(&self) -> usize {
@@ -164,17 +171,18 @@ impl EjectPlan<'_> {
             let image = self.image;
             let port = PORT + number;
             let group = self.primary_of(node);
+            let volume = self.volume_path();
             text += &format!(
                 "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
                  POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
             );
-            text += &format!("      PGDATA: {VOLUME}/server\n      NAME: {name}\n      GROUP: {group}\n");
+            text += &format!("      PGDATA: {volume}/server\n      NAME: {name}\n      GROUP: {group}\n");
             if let Some(upstream) = upstream {
                 text += &format!("      UPSTREAM: {upstream}\n");
             }
 
             text += "    entrypoint: [\"/setup/start.sh\"]\n";
-            text += &format!("    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n");
+            text += &format!("    volumes:\n      - {name}-data:{volume}\n      - cluster:/cluster\n");
             if self.has_archive() {
                 text += "      - store:/store\n";
             }
@@ -206,8 +214,7 @@ impl EjectPlan<'_> {
     }
 
     /// The Compose service for a restored copy. Its profile keeps it from starting with the others. Its data is in the
-    /// container, so that another target starts
-    /// from the backup again.
+    /// container, so that another target starts from the backup again.
     fn render_restored_copy_service(&self) -> String {
         let image = self.image;
         let port = self.restored_copy_port();

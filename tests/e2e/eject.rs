@@ -63,6 +63,7 @@ fn ejected_cluster_archives_and_restores() {
     // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
     let state = "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'";
     cluster.until("p", state, "quorum");
+    cluster.assert_volumes_have_names();
     cluster.run_from_readme("pg_basebackup");
     cluster.until("p", "INSERT INTO notes (note) VALUES ('before')", "INSERT 0 1");
     cluster.run_from_readme("pg_create_restore_point");
@@ -94,6 +95,28 @@ fn ejected_cluster_archives_and_restores() {
     cluster.run("BACKUP=b1 docker compose up -d restored-copy");
     let state = "SELECT pg_is_in_recovery(), string_agg(note, ' ' ORDER BY note) FROM notes";
     cluster.until("restored-copy", state, "f|after before");
+    cluster.run_from_readme("rm -sfv restored-copy");
+
+    cluster.run("docker compose cp p:/store saved; test -f saved/backups/b1/backup_label");
+
+    // After a promotion has been undone, a restore must have the later writes.
+    cluster.run("docker compose stop p");
+    cluster.until("s1", "SELECT pg_promote()", "t");
+    cluster.until(
+        "s1",
+        "SELECT size > 0 FROM pg_stat_file('/store/wal/00000002.history')",
+        "t",
+    );
+    let [go_back, rebuild] = cluster.blocks("Undo a promotion");
+    cluster.run(&go_back);
+    cluster.until_status("p", "(healthy)");
+    cluster.run(&rebuild);
+    cluster.run_from_readme("/store/abandoned");
+    cluster.until("p", "INSERT INTO notes (note) VALUES ('later')", "INSERT 0 1");
+    cluster.until("p", "SELECT pg_switch_wal() IS NOT NULL", "t");
+    cluster.until("p", is_archived, "t");
+    cluster.run("BACKUP=b1 docker compose up -d restored-copy");
+    cluster.until("restored-copy", state, "f|after before later");
 }
 
 #[lab_test(extended)]
@@ -165,13 +188,18 @@ fn ejected_cluster_runs_without_replab() {
         group("a") + &group("b") + &subscription("a", "b") + &subscription("b", "a"),
     )
     .unwrap();
-    eject(&dir, "replab/postgres:17", &["--topology", topology.to_str().unwrap()]);
+    eject(
+        &dir,
+        "replab/postgres:17",
+        &["--postgres=17", "--topology", topology.to_str().unwrap()],
+    );
     let cluster = Cluster::new(&dir);
     cluster.run("docker compose up -d");
     for (node, is_standby) in [("a", "f"), ("b", "f"), ("a1", "t"), ("b1", "t")] {
         cluster.until(node, "SELECT pg_is_in_recovery()", is_standby);
     }
 
+    cluster.assert_volumes_have_names();
     cluster.run_from_readme("sh subscribe.sh");
     for node in ["a", "b"] {
         cluster.until(node, "INSERT INTO notes (note) VALUES ('x')", "INSERT 0 1");

@@ -37,7 +37,13 @@ impl EjectPlan<'_> {
             names.push(primary.to_string());
         }
 
+        let archive_note = if self.has_archive() {
+            "\nFirst read the end of \"Backups and restores\"."
+        } else {
+            ""
+        };
         let text = include_str!("../assets/eject/failover.md")
+            .replace("{archive_note}", archive_note)
             .replace("{standby}", successor.as_str())
             .replace("{standbys}", &standbys.join(" "))
             .replace("{new_standbys}", &all_except(successor).join(" "))
@@ -84,11 +90,7 @@ impl EjectPlan<'_> {
             text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
         }
 
-        text += &format!(
-            "    docker compose exec {first} psql -U postgres -c 'TABLE pg_stat_replication'\n\n\
-             The table `notes` is there for you to try. `docker compose down` keeps the data. `docker compose down -v` deletes all of it, so that you can start again.\n\n\
-             | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
-        );
+        text += include_str!("../assets/eject/first-steps.md");
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
             text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);

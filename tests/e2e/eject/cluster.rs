@@ -104,6 +104,15 @@ impl<'a> Cluster<'a> {
         assert!(self.fails(&format!("docker compose exec {node} pg_isready")));
     }
 
+    /// `down` would leave an anonymous volume behind, and no later `down -v` would find it.
+    pub fn assert_volumes_have_names(&self) {
+        let names = self.run("docker inspect -f '{{range .Mounts}}{{.Name}} {{end}}' $(docker compose ps -q)");
+        assert!(
+            names.split_whitespace().all(|name| name.starts_with("replab-ejected")),
+            "{names}"
+        );
+    }
+
     /// Starts the cluster again without this volume.
     pub fn lose_volume(&self, name: &str) {
         self.run("docker compose down");

@@ -64,6 +64,9 @@ fn the_readmes_commands_work() {
     let dir = tmp.path().join("replab-ejected-readme");
     let mut site = InUse::start(&dir, &[]);
 
+    site.cluster.run_from_readme("INSERT INTO notes");
+    site.cluster.until("s2", "SELECT note FROM notes", "hello");
+
     site.follow::<1>("Change a setting");
     for node in NODES {
         site.cluster.until(node, "SHOW work_mem", "16MB");
