@@ -116,4 +116,8 @@ fn a_silent_cut_is_noticed() {
     ] {
         assert_eq!(is_cut_silently(screen, text), is_cut, "{screen}");
     }
+
+    let message = "x can't apply a change from p. A column is missing.";
+    assert!(!is_cut_silently(" ▲ x can't apply a change from p", message));
+    assert!(is_cut_silently(" ▲ x can't apply a change from p.", message));
 }

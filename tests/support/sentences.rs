@@ -40,7 +40,10 @@ pub fn is_cut_silently(screen: &str, text: &str) -> bool {
         .split_whitespace()
         .take_while(|word| word.len() <= LONGEST_WORD)
         .collect();
+    // A finding's title is also the first sentence of its message, but is complete without the rest.
+    let title = text.split_once(". ").map(|(title, _)| format!("▲ {title}"));
     let starts: Vec<usize> = (0..rows.len())
+        .filter(|at| title.as_deref() != Some(rows[*at].trim()))
         .filter(|at| words_in(rows[*at], &words) >= OPENING_WORDS)
         .collect();
     !starts.is_empty() && !starts.iter().any(|at| is_whole_or_marked(&rows[*at..], &words))
