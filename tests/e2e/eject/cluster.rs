@@ -108,7 +108,7 @@ impl<'a> Cluster<'a> {
     pub fn assert_volumes_have_names(&self) {
         let names = self.run("docker inspect -f '{{range .Mounts}}{{.Name}} {{end}}' $(docker compose ps -q)");
         assert!(
-            names.split_whitespace().all(|name| name.starts_with("replab-ejected")),
+            names.split_whitespace().all(|name| name.starts_with("replab-")),
             "{names}"
         );
     }

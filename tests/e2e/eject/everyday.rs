@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::cluster::Cluster;
 use crate::after_check::{AFTER_CHECK_TIMEOUT, Baseline, Expected};
+use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::env::{Backend, block_on};
 
 const NODES: [&str; 3] = ["p", "s1", "s2"];
@@ -55,7 +56,7 @@ impl<'a> InUse<'a> {
     }
 }
 
-#[lab_test(extended)]
+#[lab_test(extended, servers = DOCKER_LAB_SERVERS)]
 fn the_readmes_commands_work() {
     if !Backend::Docker(18).is_available() {
         return;
@@ -89,7 +90,7 @@ fn the_readmes_commands_work() {
     site.check("p", 1);
 }
 
-#[lab_test(extended)]
+#[lab_test(extended, servers = DOCKER_LAB_SERVERS)]
 fn undoing_a_promotion_keeps_the_data() {
     if !Backend::Docker(18).is_available() {
         return;
@@ -121,7 +122,7 @@ fn undoing_a_promotion_keeps_the_data() {
 }
 
 /// Losing the primary's volume ends in a promotion, after which everything happens again.
-#[lab_test(extended)]
+#[lab_test(extended, servers = DOCKER_LAB_SERVERS)]
 fn the_data_survives_crashes_edits_and_the_loss_of_any_volume() {
     if !Backend::Docker(18).is_available() {
         return;
