@@ -17,8 +17,8 @@ keep=${REPLAB_ENGINES:-${XDG_CACHE_HOME:-$HOME/.cache}/replab-engines}
 self=$(readlink -f "$0")
 # shellcheck source=tests/engines/run-dir.sh
 . "$(dirname "$self")/run-dir.sh"
-# Seconds that apt has for a suite's lists, and for its packages.
-lists_limit=45 packages_limit=150
+# Seconds that apt has for a suite's lists, and for its packages. Beside other tests, unpacking the lists alone can take a minute.
+lists_limit=180 packages_limit=300
 
 say() { printf 'engine.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 4; }

@@ -16,7 +16,7 @@ const MESSAGE_PREFIX: &str = "engine.sh: ";
 /// The message for an untested configuration, which is never a failure.
 const UNTESTED: &str = "it needs control groups of the first kind";
 /// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their
-/// lists 45 s and them 150 s), unpacked, and an image.
+/// lists 180 s and them 300 s), unpacked, and an image.
 const LIMIT: &str = "900";
 
 /// Where the packages and the engines' data are kept between runs.
