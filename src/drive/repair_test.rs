@@ -108,7 +108,7 @@ async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
         Experiment::RowsArrive(nodes) => boxed(|| rows_arrive::run(lab, primary, nodes, &baseline)).await,
         Experiment::CommitsWait(standbys) => boxed(|| commits_wait::run(lab, primary, standbys)).await,
         Experiment::WalIsRecycled(limit) => boxed(|| wal_is_recycled::run(lab, primary, *limit)).await,
-        Experiment::CanRestore(backup) => boxed(|| can_restore::run(lab, request, backup)).await,
+        Experiment::CanRestore(backup) => boxed(|| can_restore::run(lab, request, backup.as_ref())).await,
         Experiment::SlotsInUse(nodes) => boxed(|| slots_in_use::run(lab, nodes, &request.stopped)).await,
         Experiment::NoWrites(nodes) => boxed(|| no_writes::run(lab, nodes)).await,
         Experiment::Fault { .. } => unreachable!("the model runs a lesson's own experiments"),

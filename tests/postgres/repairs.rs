@@ -122,6 +122,10 @@ const FREE_DISK: &str =
     "p$ while ls $PGDATA/pg_wal/archive_status | grep -q ready; do sleep 0.2; done; psql -c CHECKPOINT";
 const ADVANCE_OLD_SLOTS: &str = "p$ for n in 1 2 3; do psql -c CHECKPOINT -c \"SELECT pg_replication_slot_advance(slot_name, \
     pg_current_wal_lsn()) FROM pg_replication_slots WHERE slot_name LIKE 'old%'\"; done";
+const STREAM_AS_SUPERUSER: &str = set!(
+    "s1",
+    "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab application_name=s1'"
+);
 const ENABLE: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub ENABLE'";
 const REFRESH: &str = "x$ psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'";
 const CREATE_PRODUCTS: &str = "b$ psql -c 'CREATE TABLE products (id int PRIMARY KEY, name text)'";
@@ -182,6 +186,25 @@ cases! {
     standby_becomes_a_superuser: "73" "no-replication-attribute" 1,
         ["p$ psql -c 'SET synchronous_commit = local' -c 'ALTER ROLE standby_s1 SUPERUSER'"] => Refused(ClaimUnmet, "superuser"),
         ["p$ psql -c 'ALTER ROLE standby_s1 NOSUPERUSER REPLICATION'"] => Accepted;
+    standby_streams_as_the_superuser: "72" "wrong-password" 1,
+        [STREAM_AS_SUPERUSER] => Refused(ClaimUnmet, "replab_repl"),
+        [set!("s1", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl application_name=s1'")] => Accepted;
+    synchronous_standby_streams_as_the_superuser: "73" "no-replication-attribute" 1,
+        [STREAM_AS_SUPERUSER] => Refused(ClaimUnmet, "replab_repl");
+    standby_cascades_as_the_superuser: "74" "connection-refused" 1,
+        [
+            "sql s2 SELECT pg_create_physical_replication_slot('s1', true)",
+            set!("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab application_name=s1'"),
+            "sql p SELECT pg_drop_replication_slot('s1')",
+            FREE_DISK,
+        ] => Refused(ClaimUnmet, "replab_repl");
+    subscriber_streams_as_the_superuser: "75" "subscription-disabled" 1,
+        ["x$ psql -c \"ALTER SUBSCRIPTION sub CONNECTION 'host=$P_HOST port=$P_PORT dbname=shop user=replab'\"", ENABLE]
+            => Refused(ClaimUnmet, "replab_repl");
+    rows_are_copied_into_the_restore: "61" "" 1,
+        ["r$ psql -c 'TRUNCATE replab.writes'; pg_dump -h $S1_HOST -p $S1_PORT -a -t replab.writes lab | psql -q", "count r"]
+            => Refused(RestoreIncomplete, "400"),
+        ["s1$ pg_basebackup -D $BACKUPS/own -c fast", "archive", "remove r", "restore r"] => Accepted;
     archiving_ignores_errors: "74" "archive-command-missing" 1,
         [set!("p", "archive_command = 'cp %p $ARCHIVE/%f || true'"), FREE_DISK] => Refused(ClaimUnmet, "archive_command");
     subscriber_drops_its_key: "75" "subscription-disabled" 1,

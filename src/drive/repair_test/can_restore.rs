@@ -15,7 +15,12 @@ use crate::Context;
 
 const RESTORE_TIMEOUT: Duration = Duration::from_mins(3);
 
-pub(super) async fn run(lab: &Context, request: &ExperimentRequest, backup: &BackupName) -> TestResult {
+pub(super) async fn run(lab: &Context, request: &ExperimentRequest, backup: Option<&BackupName>) -> TestResult {
+    let Some(backup) = backup else {
+        let text = "there was no backup in $BACKUPS".to_owned();
+        return Err(refusal(FailureKind::RestoreIncomplete, text));
+    };
+
     // The marker shows whether the restore gets up to now, even if no client is writing.
     let control = control_of(lab, &request.primary)?;
     let marker = control.query_value(sql::INSERT_MARKER).await?;

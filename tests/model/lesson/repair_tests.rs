@@ -217,7 +217,7 @@ fn check_refuses_wrong_experiments() {
     for wrong in [
         "commits-wait s9",
         "commit-waits",
-        "can-restore",
+        "can-restore b1 b2",
         "can-restore ../x",
         "wal-is-recycled 9TB",
         "",

@@ -170,7 +170,7 @@ impl LessonRunner<'_> {
             return Some(Err(TestFailure::new(FailureKind::NodeBroken, "there is no primary")));
         };
         let request = ExperimentRequest {
-            experiment: with_nodes_to_test(experiment.clone(), model),
+            experiment: with_targets(experiment.clone(), model),
             primary,
             acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
             stopped: stopped.map(|node| node.name.clone()).collect(),
@@ -263,7 +263,13 @@ impl LessonRunner<'_> {
     }
 }
 
-fn with_nodes_to_test(mut experiment: Experiment, model: Model) -> Experiment {
+/// Fills in the nodes or the backup that the experiment is to test.
+fn with_targets(mut experiment: Experiment, model: Model) -> Experiment {
+    if let Experiment::CanRestore(name @ None) = &mut experiment {
+        let newest = model.recovery.available_backups().next_back();
+        *name = newest.map(|backup| backup.name.clone());
+    }
+
     if let Experiment::NoWrites(nodes) = &mut experiment {
         nodes.retain(|node| {
             let faults = model

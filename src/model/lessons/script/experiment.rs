@@ -24,8 +24,8 @@ pub enum Experiment {
     CommitsWait(Vec<NodeName>),
     /// The primary removes old WAL before it has written this many more bytes.
     WalIsRecycled(u64),
-    /// This backup and the archive have every acknowledged write.
-    CanRestore(BackupName),
+    /// This backup and the archive have every acknowledged write; without a name, the newest backup.
+    CanRestore(Option<BackupName>),
     /// No slot on these nodes keeps WAL for nobody; without any, on all running ones.
     SlotsInUse(Vec<NodeName>),
     /// The lab's clients can't write to these nodes.
@@ -92,7 +92,8 @@ impl FromStr for Experiment {
                 Some(bytes) if WAL_LIMITS.contains(&bytes) => Ok(Self::WalIsRecycled(bytes)),
                 _ => Err("wal-is-recycled needs a size from 8MB to 256MB, as in `wal-is-recycled 20MB`".to_owned()),
             },
-            ["can-restore", backup] => name(backup).map(Self::CanRestore),
+            ["can-restore"] => Ok(Self::CanRestore(None)),
+            ["can-restore", backup] => name(backup).map(Some).map(Self::CanRestore),
             ["slots-in-use", nodes @ ..] => names(nodes).map(Self::SlotsInUse),
             ["no-writes", nodes @ ..] if !nodes.is_empty() => names(nodes).map(Self::NoWrites),
             ["survives-restart", nodes @ ..] => names(nodes).map(Self::SurvivesRestart),
@@ -108,7 +109,7 @@ impl FromStr for Experiment {
 /// An experiment, with what only the model knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExperimentRequest {
-    /// Its list of nodes is filled in.
+    /// Its list of nodes is filled in, and so is its backup, if the lab has one.
     pub experiment: Experiment,
     pub primary: NodeName,
     pub acknowledged: WriteIds,
