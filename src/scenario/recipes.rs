@@ -21,13 +21,17 @@ pub struct Recipe {
     /// What `own_server` calls it; empty for a lesson's own recipe.
     pub name: String,
     pub title: String,
-    /// What to know first (markdown); may be empty.
+    /// One sentence that says what it is for; may be empty.
+    pub purpose: String,
+    /// The explanation (markdown); may be empty. It follows the commands if there is a purpose.
     pub text: String,
     /// The names of the shipped recipes that must be followed before it.
     pub needs: Vec<String>,
     /// The harm that it can do on a cluster in use (markdown); may be empty.
     pub warning: String,
-    /// The query that shows whether the warning applies; may be empty.
+    /// What to do differently on other setups (markdown).
+    pub differences: Vec<String>,
+    /// The query that shows whether the differences apply, or else the warning; may be empty.
     pub check: String,
     /// What to type.
     pub commands: String,
@@ -60,11 +64,14 @@ impl Recipe {
                 Some(value) => remove_common_indentation(&value.text).trim().to_owned(),
                 None => String::new(),
             };
+            let texts_of = |field| table.texts(field).into_iter().map(|value| value.text).collect();
             Self {
                 name: text_of("name"),
                 title: text_of("title"),
+                purpose: text_of("purpose"),
                 text: text_of("text"),
-                needs: table.texts("needs").into_iter().map(|name| name.text).collect(),
+                needs: texts_of("needs"),
+                differences: texts_of("differences"),
                 warning: text_of("warning"),
                 check: text_of("check"),
                 commands: text_of("commands"),
@@ -85,39 +92,66 @@ impl Recipe {
         format!("**{}.** {}", self.title, self.markdown())
     }
 
-    /// Its warning, its text, its code and its link, in markdown.
+    /// Everything but its title, in markdown.
     pub fn markdown(&self) -> String {
-        let needed = self
-            .needs
-            .iter()
-            .filter_map(|name| Self::shipped(name))
-            .map(|recipe| format!("\"{}\"", recipe.title));
-
-        let prerequisites = if self.needs.is_empty() {
-            String::new()
+        let code = code_block(&format!("{}\n{}", self.commands, self.query));
+        let introduction = self.introduction();
+        let warning = self.warning_paragraphs();
+        let mut paragraphs = if self.purpose.is_empty() {
+            vec![format!("{introduction}{warning}{}\n\n{code}", self.text)]
         } else {
-            format!("Do {} first. ", joined(needed, " and "))
+            vec![
+                format!("{}\n\n{warning}{code}", introduction.trim_end()),
+                self.text.clone(),
+            ]
         };
 
-        let mut warning = String::new();
-        if !self.warning.is_empty() {
-            warning += &format!("**Warning:** {}\n\n", self.warning);
+        if !self.differences.is_empty() {
+            paragraphs.push(format!("**Other setups**\n\n- {}", self.differences.join("\n- ")));
+            paragraphs.extend(self.check_block());
         }
-        if !self.check.is_empty() {
-            warning = format!("{}\n\n{}\n\n", warning.trim_end(), code_block(&self.check));
-        }
-        let code = code_block(&format!("{}\n{}", self.commands, self.query));
 
         let is_address = self.manual.starts_with("http") && !self.manual.contains([' ', '<', '>']);
-        let manual = if is_address {
+        paragraphs.push(if is_address {
             format!("<{}>", self.manual)
         } else {
             self.manual.clone()
-        };
+        });
 
-        format!("{prerequisites}{warning}{}\n\n{code}\n\n{manual}", self.text)
-            .trim_end()
-            .to_owned()
+        paragraphs.retain(|paragraph| !paragraph.is_empty());
+        paragraphs.join("\n\n")
+    }
+
+    /// Its purpose, and what to do and to read first. Each sentence ends with a space.
+    fn introduction(&self) -> String {
+        let mut text = String::new();
+        if !self.purpose.is_empty() {
+            text += &format!("{} ", self.purpose);
+        }
+        if !self.needs.is_empty() {
+            let needed = self.needs.iter().filter_map(|name| Self::shipped(name));
+            let titles = needed.map(|recipe| format!("\"{}\"", recipe.title));
+            text += &format!("Do {} first. ", joined(titles, " and "));
+        }
+        if !self.differences.is_empty() {
+            text += "Read *Other setups* below before you start. ";
+        }
+        text
+    }
+
+    fn warning_paragraphs(&self) -> String {
+        let mut text = String::new();
+        if !self.warning.is_empty() {
+            text += &format!("**Warning:** {}\n\n", self.warning);
+        }
+        match self.check_block() {
+            Some(check) if self.differences.is_empty() => format!("{}\n\n{check}\n\n", text.trim_end()),
+            _ => text,
+        }
+    }
+
+    fn check_block(&self) -> Option<String> {
+        (!self.check.is_empty()).then(|| code_block(&self.check))
     }
 }
 

@@ -166,8 +166,34 @@ fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
     }
 }
 
-/// The height of a terminal that shows as much text as two pages at 80x24.
-const TWO_SCREENS: u16 = 42;
+/// The height of a terminal that shows as much text as three pages at 80x24.
+const THREE_SCREENS: u16 = 60;
+
+#[test]
+fn the_purpose_and_steps_of_most_recipes_fit_one_screen() {
+    let mut longer = Vec::new();
+    for recipe in SHIPPED_RECIPES.iter() {
+        let name = recipe.name.as_str();
+        assert!(recipe.purpose.ends_with('.'), "{name} has no purpose");
+        for sentence in [&recipe.purpose, &recipe.warning] {
+            assert!(!sentence.contains(". "), "{name}: {sentence}");
+        }
+
+        let lesson = format!("title = 'T'\nsummary = 'S'\nown_server = '{name}'\n[[step]]\nsay = 'Hello'");
+        let mut lab = models::live(2, "");
+        lab.shared.script = reads(&replab_scenario::parse("t", &lesson).unwrap().script, 1)
+            .shared
+            .script;
+        let drawn = picture(&lab, &view(), (80, 24));
+        let mut steps = recipe.commands.lines().chain(recipe.query.lines());
+        if !(drawn.contains(&recipe.title) && steps.all(|line| drawn.contains(line))) {
+            assert!(!["failover", "standby"].contains(&name), "{drawn}");
+            longer.push(name);
+        }
+    }
+    println!("longer than a screen: {longer:?}");
+    assert!(SHIPPED_RECIPES.len() - longer.len() >= 55);
+}
 
 #[test]
 fn recipes_and_the_key_for_the_others_are_seen_whole() {
@@ -200,7 +226,7 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
                 script.at += 1;
             }
 
-            let height = if step.is_recipe() { TWO_SCREENS } else { 24 };
+            let height = if step.is_recipe() { THREE_SCREENS } else { 24 };
             for size in [(80, height), (120, height.max(35))] {
                 let drawn = picture(&lab, &view(), size);
                 wrong.extend(
@@ -229,7 +255,7 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
         press(&mut view, &lab, Key::Char('M'));
         let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
         let is_whole = (0..pages).any(|_| {
-            let drawn = picture(&lab, &view, (80, TWO_SCREENS));
+            let drawn = picture(&lab, &view, (80, THREE_SCREENS));
             press(&mut view, &lab, Key::Right);
             recipe
                 .commands

@@ -53,19 +53,17 @@ fn read_from_screen(recipe: &Recipe) -> [String; 3] {
     );
     let lines = lesson_lines(&screen);
 
-    let has_prompt = |line: &str| {
-        line.split_whitespace()
-            .next()
-            .is_some_and(|word| word.ends_with(['$', '#']))
-    };
-
-    let mut rest = &lines[..];
     [&recipe.check, &recipe.commands, &recipe.query].map(|written| {
-        let start = rest.iter().position(|line| has_prompt(line)).unwrap();
-        let margin = rest[start].len() - rest[start].trim_start().len();
-        let (code, after) = rest[start..].split_at(written.lines().count());
-        rest = after;
-        joined(code.iter().map(|line| &line[margin..]), "\n")
+        let Some(first) = written.lines().next() else {
+            return String::new();
+        };
+        let is_block = |shown: &&[&str]| {
+            let mut pairs = shown.iter().zip(written.lines());
+            pairs.all(|(shown, written)| shown.trim() == written.trim())
+        };
+        let block = lines.windows(written.lines().count()).find(is_block).expect(first);
+        let margin = block[0].find(first).unwrap();
+        joined(block.iter().map(|line| &line[margin..]), "\n")
     })
 }
 

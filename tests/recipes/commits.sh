@@ -35,7 +35,7 @@ has_orders p 'tea sample cancelled freed'
 follow batches
 shows batches 107
 
-warned slots '*s2|f|reserved|*'
 follow slots
-shows slots s1
+grep -q 's2|f|reserved|' said || fail 'the slots were not listed first'
+shows slots 's?|[1-9]* s?|[1-9]*'
 gives p 'SHOW max_slot_wal_keep_size' 10GB

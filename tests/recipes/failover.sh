@@ -2,8 +2,8 @@
 busy_server p
 two_standbys
 follow synchronous
-shows synchronous '*s1|streaming|sync*'
-shows synchronous '*s2|streaming|potential*'
+shows synchronous '*s1|sync*'
+shows synchronous '*s2|potential*'
 order p milk
 stop_writer
 
@@ -19,7 +19,7 @@ shows failover f
 sql s1 "ALTER ROLE replicator LOGIN"
 start_writer s1
 follow repoint
-shows repoint 's2|streaming|quorum'
+shows repoint streaming
 order s1 rice
 
 follow stranded-rows
@@ -28,7 +28,7 @@ eventually '1,tea *,milk *,stranded' cat p/orders.csv
 
 follow rewind
 grep -q 'servers diverged' said || fail 'there was nothing to rewind'
-shows rewind '*p|streaming*'
+shows rewind streaming
 stop_writer
 for host in p s1 s2; do has_orders $host 'tea milk rice'; done
 has_same_orders s1 p

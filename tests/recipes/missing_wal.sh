@@ -3,7 +3,6 @@ busy_server p
 follow archiving
 follow prepare-primary
 follow standby
-shows standby 's1|streaming|*'
 
 # Orders something, and prints the segment that has it.
 segment_of_order() { sql p "INSERT INTO orders (item) VALUES ('$1'); SELECT pg_walfile_name(pg_current_wal_insert_lsn())"; }

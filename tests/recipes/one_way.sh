@@ -21,10 +21,10 @@ follow change-stream
 grep -q "INSERT: id\[integer\]:[0-9]* item\[text\]:'jam'" said || fail 'the stream lacks the order'
 shows change-stream a_to_b
 sql a "SELECT pg_create_logical_replication_slot('mailer', 'test_decoding')" >said
-warned idle-slot '*mailer|test_decoding|f|*'
 follow idle-slot
+grep -q 'mailer|test_decoding|f|' said || fail 'the slots were not listed first'
 shows idle-slot 0
-gives a 'SHOW max_slot_wal_keep_size' 10GB
+gives a 'SHOW max_slot_wal_keep_size' -1
 
 stop_writer
 order a cancelled

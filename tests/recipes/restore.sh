@@ -25,7 +25,7 @@ cp backups/b1/postgresql.auto.conf auto.conf
 echo "synchronous_standby_names = 's1'" >>backups/b1/postgresql.auto.conf
 follow point-in-time
 cat auto.conf >backups/b1/postgresql.auto.conf
-ask point-in-time >said
+shows point-in-time '2*'
 gives r 'SELECT pg_is_in_recovery()' f
 gives r "SELECT current_setting('synchronous_standby_names') = ''" t
 follow copy-table

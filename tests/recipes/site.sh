@@ -50,52 +50,82 @@ with_local_addresses() {
         -e "s/host=p,s1,s2/host=127.0.0.1,127.0.0.1,127.0.0.1 port=$PORT_p,$PORT_s1,$PORT_s2/" \
         -e "s/ --synchronous/& --no-loop/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
         -e "s/2026-01-02 03:04:05.678+00/${TARGET_TIME:-&}/" \
-        -e "s/-h p\b/-h 127.0.0.1 -p $PORT_p/" -e 's/pg_isready [^;]*; \[ $? = 2 ]/(set +e; &)/' \
+        -e "s/-h p\b/-h 127.0.0.1 -p $PORT_p/" -e 's/pg_isready [^;]*/& \&\& :/' \
         -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
         -e "s/host=[pa] /host=127.0.0.1 port=$PORT_p /" \
-        -e "s/host=s1 /host=127.0.0.1 port=$PORT_s1 /" -e "s/host=b /host=127.0.0.1 port=$PORT_b /"
+        -e "s/host=s1\b/host=127.0.0.1 port=$PORT_s1/" -e "s/host=b /host=127.0.0.1 port=$PORT_b /"
 }
 
-# Runs what was typed at one prompt. A host's shell keeps its variables.
-run_typed() {
+# run_at_prompt TEXT: a host's shell keeps its variables.
+run_at_prompt() {
     case $prompt in
-        *=\#) printf '%s\n' "$typed" | on "${prompt%=#}" psql -XAt -v ON_ERROR_STOP=$ON_ERROR_STOP ;;
+        *=\#) printf '%s\n' "$1" | on "${prompt%=#}" psql -XAt -v ON_ERROR_STOP=$ON_ERROR_STOP ;;
         *\$) on "${prompt%?}" $SHELL_OF_READER -ac "[ ! -f ~/variables ] || . ~/variables
-$typed
+$1
 export -p >~/variables" </dev/null ;;
-        *) [ -z "$prompt" ] || fail "$prompt is no prompt" ;;
+        *) fail "$prompt is no prompt" ;;
+    esac
+}
+
+# Runs the commands that were typed at one prompt, and keeps the last two outputs.
+run_typed() {
+    [ -n "$earlier$last" ] || return 0
+    output_before=$output
+    output=$(mktemp "$SITE/typed.XXXXXX")
+    run_at_prompt "$earlier$last" >"$output" || [ $ON_ERROR_STOP = 0 ] || { cat "$output"; exit 1; }
+    cat "$output"
+    earlier='' last=''
+}
+
+last_shows() { run_at_prompt "$checked" | grep -wF "$1"; }
+
+# obey LINE: stops unless the last command shows what this line of a recipe asks for.
+obey() {
+    wanted=$(echo "$1" | cut -d '"' -f 2)
+    case $1 in
+        *' when this shows "'*) checked=$last last=''; run_typed; eventually '?*' last_shows "$wanted" ;;
+        *' only if this shows "'*) checked=$last last=''; run_typed; last_shows "$wanted" || fail "$1" ;;
+        *' only if both show the same.') run_typed; cmp -s "$output_before" "$output" || fail "$1" ;;
+        '# Continue'* | '# You are done'*) fail "unknown check: $1" ;;
     esac
 }
 
 # Types the lines of standard input. Successive lines with the same prompt share a session.
 type_in() {
     with_local_addresses | {
-        prompt='' typed=''
+        prompt='' earlier='' last='' output=''
         while IFS= read -r line; do
             case $line in
+                '#'* | '') obey "$line"; continue ;;
                 ' '*) ;;
-                "$prompt "*) line=${line#* } ;;
-                *) run_typed || [ $ON_ERROR_STOP = 0 ] || exit; prompt=${line%% *} line=${line#* } typed='' ;;
+                "$prompt "*) earlier=$earlier$last last='' line=${line#* } ;;
+                *) run_typed; prompt=${line%% *} line=${line#* } ;;
             esac
-            typed="$typed
+            last="$last
 $line"
         done
         run_typed
     }
 }
 
-# follow RECIPE [SED]: types its commands, perhaps for other hosts or with a mistake. Their output is in the file `said`.
-follow() { commands_of "$1" | sed "${2:-}" | type_in >said 2>&1 || fail "a command of $1"; }
-ask() { query_of "$1" | type_in; }
+# A recipe's commands, and its query if it says what that must show.
+steps_of() {
+    commands_of "$1"
+    if query_of "$1" | grep -q '^#'; then query_of "$1"; fi
+}
+
+# follow RECIPE [SED]: types its steps, perhaps for other hosts, and fails at an error or an unmet check. Their output is in the file `said`.
+follow() { steps_of "$1" | sed "${2:-}" | type_in >said 2>&1 || fail "a step of $1: $(cat said)"; }
+ask() { query_of "$1" | sed '/^#/d' | type_in; }
 check() { check_of "$1" | type_in; }
 
-# paste RECIPE [SED]: like `follow`, but it carries on after an error, as a terminal does. The reader presses Ctrl-C after PATIENCE seconds.
+# paste RECIPE [SED]: tests the guards, by ignoring errors and checks. The reader presses Ctrl-C after 15 seconds.
 paste() (
-    SHELL_OF_READER="timeout ${PATIENCE:-90} sh" ON_ERROR_STOP=0
-    commands_of "$1" | sed -E "${2:-}" | type_in >said 2>&1 || :
+    SHELL_OF_READER='timeout 15 sh' ON_ERROR_STOP=0
+    commands_of "$1" | sed "/^#/d; ${2:-}" | type_in >said 2>&1 || :
     cat said
 )
-# warned RECIPE PATTERN: whether the recipe has a warning, and its query shows that it applies.
+# warned RECIPE PATTERN: whether the recipe's check shows that its warning, or one of its other setups, applies.
 warned() { [ -n "$(check_of "$1")" ] && eventually "$2" check "$1"; }
 
 # eventually PATTERN COMMAND...: repeats the command until its output, with blanks for line ends, matches the shell pattern.
@@ -138,9 +168,8 @@ two_standbys() {
     follow prepare-primary
     shows prepare-primary '*{replication,all}|{replicator}|samenet'
     follow standby
-    shows standby 's1|streaming|*'
+    shows standby streaming
     follow standby s/s1/s2/g
-    shows standby '*s2|streaming|*'
 }
 
 # The publisher a, and b without tables.

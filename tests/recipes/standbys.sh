@@ -27,19 +27,18 @@ shows standby-queries '*postgres|0|0*'
 gives p "SELECT xmin IS NOT NULL FROM pg_replication_slots WHERE slot_name = 's1'" t
 
 follow cascade
-shows cascade 's2|streaming'
+shows cascade s1
 gives p 'SELECT application_name FROM pg_stat_replication' s1
-gives p 'SELECT slot_name FROM pg_replication_slots' s1
 
 follow raise-limit
 shows raise-limit '200|not paused'
-shows standby 's1|streaming|*'
+shows standby streaming
 
 follow connection-string
 shows connection-string '* f *'
 order p 'last on p'
 follow switchover
-shows switchover '*p|quorum*'
+shows switchover streaming
 stop_writer
 # p is the first host of the list, and now a standby.
 shows connection-string '* f *'

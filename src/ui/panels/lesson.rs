@@ -448,9 +448,10 @@ fn footer_lines(
         lines.extend(error);
     }
 
-    // The key line offers the recipes too, so they don't push the last text off the screen.
+    // The key line offers the recipes too, so they don't push the last text, or a recipe's steps, off the screen.
     let is_full = filled_line_count(text) + lines.len() + RESULT_LINES >= height.into();
-    if !(script.is_over() && is_full) {
+    let has_priority = script.is_over() || script.displayed_text_step().is_some_and(Step::is_recipe);
+    if !(has_priority && is_full) {
         lines.extend(related_recipes_lines(script, width, view));
     }
     if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {

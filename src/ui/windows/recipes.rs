@@ -13,7 +13,7 @@ use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{scroll_from_top, wrapped_index};
 
 /// Columns and lines of the window: every shipped recipe but `patroni-config` fits, if the screen has room.
-const SIZE: (u16, u16) = (80, 35);
+const SIZE: (u16, u16) = (80, 53);
 
 #[derive(Debug)]
 pub struct RecipesWindow {

@@ -29,8 +29,11 @@ const CHEAT_SHEET_INTRO: &str = "\
 These recipes show how to do what [the course](course/README.md) teaches on your own servers, with PostgreSQL 15 or later.
 They are tested on plain servers, although the test skips installing packages and uses a stand-in for systemd.
 
-In the examples, p is the primary, and s1 and s2 are its standbys. For logical replication, a is the publisher and b is
-the subscriber. *The rule* is short for `synchronous_standby_names`.
+The steps assume the cluster that the first recipes build. p is the primary, and its standbys s1 and s2 each use a slot
+with their own name. There is no synchronous rule, archive, subscriber or other slot, unless the recipe is about one. If
+your cluster has more, first read the recipe's list of *Other setups*. The commands below that list show what applies.
+
+For logical replication, a is the publisher and b is the subscriber. *The rule* is short for `synchronous_standby_names`.
 Replace the passwords `secret`, `admin` and `api` with your own. The prompt tells you where to type each
 command, and an indented line continues the command above it:
 
@@ -38,9 +41,8 @@ command, and an indented line continues the command above it:
 - `root@p$` is a root shell on p.
 - `p=#` is `psql` on p, connected as a superuser.
 
-If a recipe has a warning, run the query below it first, and continue only once you have dealt with the result. Commands
-that are joined by `&&` belong together, because each one runs only if the previous one has succeeded. After any error,
-stop and read it.
+Type one command at a time, read its result, and stop after any error. A line that begins with `#` is for you, so don't
+type it. If it says to continue when a command shows something, repeat that command until it does.
 
 If a service manager runs PostgreSQL, use it instead of `pg_ctl` to start and stop the server. On Debian and Ubuntu, that
 is `pg_ctlcluster`. They keep `postgresql.conf` and `pg_hba.conf` in `/etc/postgresql`, so a base backup doesn't include

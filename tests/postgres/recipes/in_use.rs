@@ -1,4 +1,4 @@
-//! Pastes each recipe into a cluster that is already in use, and checks that it breaks nothing else.
+//! Follows each recipe on a cluster that is already in use, and checks that it breaks nothing else.
 //! `tests/recipes/in_use` has the cluster and the cases.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,15 +40,17 @@ struct Case {
     /// The version of PostgreSQL, if the installed one may be too old.
     major: Option<u32>,
     before: String,
-    /// A `sed -E` script that adapts the recipe's names to the cluster.
+    /// A `sed` script that adapts the recipe to the cluster.
     edit: String,
+    /// Part of the error or of the unmet check at which the reader must stop.
+    stops_at: Option<String>,
     /// Runs if no step was made to fail.
     after: String,
     /// Runs if one was.
     after_failure: String,
     /// Runs in both cases.
     always: String,
-    /// Parts of the commands. Each gets a further test, in which it is misspelt so that its step fails.
+    /// Parts of the commands. Each gets a further test, in which it is misspelt and the reader carries on.
     failing_steps: Vec<String>,
     /// The servers that should have every row afterwards, the primary first. By default, those of the fixture.
     members: Option<Vec<String>>,
@@ -86,7 +88,7 @@ pub fn generate() -> Vec<Test> {
         } else {
             Tier::Extended
         };
-        let run = move || on_two_workers(Box::pin(paste_and_check(recipe, case)));
+        let run = move || on_two_workers(Box::pin(follow_and_check(recipe, case)));
         tests.push(Test::new(format!("recipes::in_use/{name}"), declared(tier), run));
 
         for (number, step) in (1..).zip(&case.failing_steps) {
@@ -112,14 +114,15 @@ async fn build_fixture(case: &Case) -> Option<Site> {
     Some(Site::start(shell_with_programs(&programs), FIXTURE))
 }
 
-fn paste_command(recipe: &str, edit: &str) -> String {
+/// `reader` is `follow` or `paste`.
+fn reading_command(reader: &str, recipe: &str, edit: &str) -> String {
     format!(
-        "[ ! -f target ] || TARGET_TIME=$(cat target); paste {recipe} {}",
+        "[ ! -f target ] || TARGET_TIME=$(cat target); {reader} {recipe} {}",
         shell_quote(edit)
     )
 }
 
-async fn paste_and_check(recipe: &str, case: &Case) {
+async fn follow_and_check(recipe: &str, case: &Case) {
     let Some(mut site) = build_fixture(case).await else {
         return;
     };
@@ -127,7 +130,14 @@ async fn paste_and_check(recipe: &str, case: &Case) {
     let mut baseline = Baseline::record(&mut site, "checked", "p", &at_first).await;
 
     site.run(&case.before);
-    site.run(&paste_command(recipe, &case.edit));
+    match (
+        site.try_run(&reading_command("follow", recipe, &case.edit)),
+        &case.stops_at,
+    ) {
+        (Ok(_), None) => {}
+        (Err(output), Some(reason)) if output.contains(reason) => {}
+        unexpected => panic!("{unexpected:?}"),
+    }
     site.run(&case.after);
     site.run(&case.always);
 
@@ -154,7 +164,7 @@ async fn paste_with_failing_step(recipe: &str, case: &Case, step: &str) {
 
     site.run(&case.before);
     let edit = format!("s#{step}#no_&#; {}", case.edit);
-    site.run(&format!("PATIENCE=15; {}", paste_command(recipe, &edit)));
+    site.run(&reading_command("paste", recipe, &edit));
     site.run(&case.after_failure);
     site.run(&case.always);
     site.run("check_no_rival");
@@ -176,7 +186,7 @@ async fn patroni_recipes_break_nothing_else() {
     for case in &CASES.patroni {
         let recipe = case.recipe.as_ref().unwrap();
         site.run(&case.before);
-        site.run(&paste_command(recipe, &case.edit));
+        site.run(&reading_command("follow", recipe, &case.edit));
         site.run(&case.after);
         let differences = baseline
             .check(&mut site, &expected, AFTER_CHECK_TIMEOUT, <[_]>::is_empty)
@@ -186,12 +196,13 @@ async fn patroni_recipes_break_nothing_else() {
 }
 
 #[lab_test]
-fn each_recipe_has_a_case_and_each_warning_a_query() {
+fn each_recipe_has_a_case_and_a_check_belongs_to_a_text() {
     let mut covered: BTreeSet<&String> = CASES.case.keys().collect();
     covered.extend(CASES.patroni.iter().flat_map(|case| &case.recipe));
     covered.extend(CASES.read_only.iter().chain(&CASES.before_patroni));
     for recipe in SHIPPED_RECIPES.iter() {
         assert!(covered.contains(&recipe.name), "{} has no case", recipe.name);
-        assert_eq!(recipe.warning.is_empty(), recipe.check.is_empty(), "{}", recipe.name);
+        let has_text = !recipe.warning.is_empty() || !recipe.differences.is_empty();
+        assert!(has_text || recipe.check.is_empty(), "{}", recipe.name);
     }
 }

@@ -44,7 +44,7 @@ impl Site {
         output
     }
 
-    fn try_run(&mut self, script: &str) -> Result<String, String> {
+    pub fn try_run(&mut self, script: &str) -> Result<String, String> {
         let request = script.replace('\\', r"\\").replace('\n', r"\n");
         writeln!(self.shell.stdin.as_mut().unwrap(), "{request}").unwrap();
 

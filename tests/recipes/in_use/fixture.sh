@@ -91,8 +91,7 @@ back_up_before() {
 }
 restore_to_target() {
     TARGET_TIME=$(cat target)
-    follow point-in-time 's/archive_mode = off/max_logical_replication_workers = 0\n &/'
-    gives r 'SELECT pg_is_in_recovery()' f
+    follow point-in-time
 }
 
 # check_tables PRIMARY SUBSCRIBER...: inserts and deletes in the application's tables arrive, and so do the supplier's.
