@@ -1,11 +1,15 @@
 //! One frame of a lab of 16 nodes: a sample of every node processed, then the whole screen of 200 by 50 drawn and
 //! compared with the frame before. Two cases have the timeline of an incident, or the graph of lag, in front.
+//!
+//! The baseline is what ratatui needs to draw the same screen as plain text that is already laid out.
 
 use std::process::ExitCode;
 use std::time::Instant;
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
+use ratatui::buffer::{Buffer, Cell};
+use ratatui::text::Text;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::work::ledger::{Ack, IdRange};
@@ -20,6 +24,8 @@ const FRAMES: usize = 2_000;
 const WARM: usize = 50;
 /// Between two frames.
 const FRAME_US: u64 = 33_000;
+/// The most that a frame may take, as a multiple of the baseline.
+const MAX_RATIO: f64 = 2.5;
 
 pub fn run() -> ExitCode {
     crate::common::run("frame", frames, async || {})
@@ -34,22 +40,28 @@ async fn frames(bench: &mut Bench) -> Run<()> {
     ];
 
     for (case, model, focus, expected) in cases {
-        let case = format!("{case} 16 nodes 200x50 ms");
+        let case = format!("{case} 16 nodes 200x50");
         if !bench.wants(&case) {
             continue;
         }
 
         bench.quiet().await;
-        let [updates, draws] = measure(bench, model, focus, expected)?;
+        let [updates, draws, baselines] = measure(bench, model, focus, expected)?;
         let all: Vec<f64> = updates.iter().zip(&draws).map(|(a, b)| a + b).collect();
+        let ratios: Vec<f64> = all.iter().zip(&baselines).map(|(ours, plain)| ours / plain).collect();
+        let baseline = Spread::of(&baselines);
         let update = Spread::of(&updates);
         let draw = Spread::of(&draws);
         let all = Spread::of(&all);
         bench.report(
             &case,
-            &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"),
+            &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms, plain text {baseline:.3} ms"),
         );
-        bench.goal(&case, all.median, Goal::AtMost(1.0));
+        bench.goal(
+            &format!("{case} / plain text"),
+            Spread::of(&ratios).median,
+            Goal::AtMost(MAX_RATIO),
+        );
     }
     Ok(())
 }
@@ -86,15 +98,16 @@ fn after_incident() -> Lab {
     model
 }
 
-/// Milliseconds of each update and each drawing. It is an error if the last frame lacks the `expected` text.
-fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[Vec<f64>; 2]> {
+/// Milliseconds of each update, drawing and baseline. It is an error if the last frame lacks the `expected` text.
+fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[Vec<f64>; 3]> {
     let mut terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
+    let mut plain_terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
     let mut view = View {
         size: SIZE,
         ..View::new(ColourMode::Full, Shade::Dark)
     };
     view.focus_on(focus);
-    let mut values = [Vec::new(), Vec::new()];
+    let mut values = [const { Vec::new() }; 3];
 
     for frame in 0..WARM + bench.rounds(FRAMES) {
         let messages = messages(model.first_group(), frame as u64);
@@ -107,25 +120,35 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
         let updated = ms(began);
         let began = Instant::now();
         terminal.draw(|frame| replab_ui::render(frame, &model, &view))?;
+        let drawn = ms(began);
+
+        let text = Text::from(text_of(terminal.backend().buffer()));
+        let began = Instant::now();
+        plain_terminal.draw(|frame| frame.render_widget(&text, frame.area()))?;
+        let baseline = ms(began);
+
         if frame >= WARM {
             values[0].push(updated);
-            values[1].push(ms(began));
+            values[1].push(drawn);
+            values[2].push(baseline);
         }
     }
 
-    let drawn: String = terminal
-        .backend()
-        .buffer()
-        .content
-        .iter()
-        .map(ratatui::buffer::Cell::symbol)
-        .collect();
-
-    if drawn.contains(expected) {
+    if text_of(plain_terminal.backend().buffer()).contains(expected) {
         Ok(values)
     } else {
         Err(format!("the frame has no `{expected}`").into())
     }
+}
+
+/// The screen's lines, without the blanks at their ends.
+fn text_of(screen: &Buffer) -> String {
+    let mut text = String::new();
+    for row in screen.content.chunks(usize::from(SIZE.0)) {
+        text += row.iter().map(Cell::symbol).collect::<String>().trim_end();
+        text.push('\n');
+    }
+    text
 }
 
 /// What comes in before a frame: more than a real one, where a node is sampled four times a second.

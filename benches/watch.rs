@@ -1,6 +1,7 @@
 //! Monitoring overhead: sampling a primary with two standbys, ten times a second, against psql's `\watch 0.1` on
 //! `pg_stat_replication` (CPU of client and backend); the throughput of writes with and without such samples at every
-//! node; and a whole lab of three nodes that idles.
+//! node; and a whole lab of three nodes that idles, against three psql clients that each run that query as often as the
+//! lab samples a node.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -18,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::common::{Bench, BenchError, Goal, Run, Spread, cpu, processes, program};
+use crate::common::{Bench, BenchError, Goal, Run, cpu, processes, program};
 use crate::pgserver::{Lab, TestServer};
 
 /// Ten samples a second.
@@ -29,6 +30,10 @@ const WRITE_PAIRS: usize = 20;
 const WRITE_SPAN: Duration = Duration::from_secs(1);
 const WRITERS: u32 = 8;
 const IDLE_SPAN: Duration = Duration::from_secs(5);
+/// How often a lab samples each node by default.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// The most CPU time that an idle lab may use, as a multiple of the psql clients'.
+const MAX_IDLE_RATIO: f64 = 10.0;
 /// How long a lab may take to come up, and a sampler to take a few samples.
 const START: Duration = Duration::from_secs(30);
 const WARM: Duration = Duration::from_millis(1_500);
@@ -40,13 +45,10 @@ pub fn run() -> ExitCode {
 async fn watch(bench: &mut Bench) -> Run<()> {
     for (case, what) in [("cpu of client and backend", 0), ("write throughput", 1)] {
         if bench.wants(case) {
-            let lab = Lab::new().ok_or("no PostgreSQL programs")?;
-            let p = lab.primary("p", &[]).await;
-            let s1 = lab.standby("s1", p.address.port()).await;
-            let s2 = lab.standby("s2", p.address.port()).await;
+            let (lab, nodes) = start_servers().await?;
             match what {
-                0 => sampling_cpu(bench, case, &p).await?,
-                _ => throughput(bench, case, &lab, &[p, s1, s2]).await?,
+                0 => sampling_cpu(bench, case, &nodes[0]).await?,
+                _ => throughput(bench, case, &lab, &nodes).await?,
             }
         }
     }
@@ -62,6 +64,15 @@ async fn watch(bench: &mut Bench) -> Run<()> {
         }
     }
     Ok(())
+}
+
+/// A primary and its two standbys.
+async fn start_servers() -> Run<(Lab, [TestServer; 3])> {
+    let lab = Lab::new().ok_or("no PostgreSQL programs")?;
+    let p = lab.primary("p", &[]).await;
+    let s1 = lab.standby("s1", p.address.port()).await;
+    let s2 = lab.standby("s2", p.address.port()).await;
+    Ok((lab, [p, s1, s2]))
 }
 
 async fn sampling_cpu(bench: &mut Bench, case: &str, p: &TestServer) -> Run<()> {
@@ -87,14 +98,24 @@ impl Drop for KillOnDrop {
     }
 }
 
-async fn psql(p: &TestServer) -> Run<f64> {
-    let mut psql = p.program("psql");
+/// Starts psql, which repeats its query until it is dropped.
+fn start_watching(server: &TestServer, interval: Duration) -> Run<KillOnDrop> {
+    let mut psql = server.program("psql");
     psql.args(["-X", "-U", "replab", "-d", "lab", "-h", "127.0.0.1", "-p"])
-        .arg(p.address.port().to_string());
+        .arg(server.address.port().to_string());
     psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut psql = KillOnDrop(psql.spawn()?);
-    let mut input = psql.0.stdin.take().ok_or("psql takes no input")?;
-    input.write_all(b"SELECT * FROM pg_stat_replication \\watch 0.1\n")?;
+    let input = psql.0.stdin.as_mut().ok_or("psql takes no input")?;
+    writeln!(
+        input,
+        "SELECT * FROM pg_stat_replication \\watch {}",
+        interval.as_secs_f64()
+    )?;
+    Ok(psql)
+}
+
+async fn psql(p: &TestServer) -> Run<f64> {
+    let psql = start_watching(p, EVERY)?;
     share(psql.0.id(), p, "psql").await
 }
 
@@ -221,12 +242,17 @@ wait = "state(p) = frozen"
 within = "10m"
 "#;
 
-/// The program itself, a lab of three nodes, sampled four times a second, without writes; its own CPU in percent of a
-/// core.
+/// The program itself, a lab of three nodes, sampled four times a second, without writes; its own CPU time, against that
+/// of psql clients that watch three other servers meanwhile.
 async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run<()> {
     if runtime == "docker" {
         drop(crate::common::docker::engine_and_image().await?);
     }
+
+    let (_lab, nodes) = start_servers().await?;
+    let clients = nodes.iter().map(|node| start_watching(node, IDLE_INTERVAL));
+    let clients = clients.collect::<Run<Vec<_>>>()?;
+    let used_by_psql = || -> Duration { clients.iter().map(|psql| cpu::of_process(psql.0.id())).sum() };
 
     let dir = processes::work_dir()?;
     let lesson = dir.path().join("idle.toml");
@@ -234,7 +260,8 @@ async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run
     let program = Program::start(dir.path(), &lesson, runtime, screen)?;
     program.until_live().await?;
     bench.quiet().await;
-    let mut values = Vec::new();
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
 
     for _ in 0..bench.rounds(3) {
         let used = || {
@@ -245,14 +272,20 @@ async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run
         };
         let began = Instant::now();
         let before = used()?;
+        let psql_before = used_by_psql();
         sleep(IDLE_SPAN).await;
-        let used = used()?.saturating_sub(before);
-        values.push(100.0 * used.as_secs_f64() / began.elapsed().as_secs_f64());
+        let per_second = |used: Duration| 1e6 * used.as_secs_f64() / began.elapsed().as_secs_f64();
+        ours.push(per_second(used()?.saturating_sub(before)));
+        theirs.push(per_second(used_by_psql().saturating_sub(psql_before)));
     }
 
-    let spread = Spread::of(&values);
-    bench.report(case, &format!("{spread:.2} percent of a core"));
-    bench.goal(&format!("{case}, percent of a core"), spread.median, Goal::AtMost(2.0));
+    bench.compare(
+        case,
+        "us of CPU a second",
+        ("psql", &theirs),
+        &ours,
+        Goal::AtMost(MAX_IDLE_RATIO),
+    );
     Ok(())
 }
 
