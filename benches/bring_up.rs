@@ -8,6 +8,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use replab_model::cluster::nodes::topology::Topology;
@@ -17,7 +18,7 @@ use replab_runtime::process::{ProcessRuntime, Programs, clean};
 use replab_runtime::{AnyRuntime, Dirs, owner};
 
 use crate::common::lab::{StartupTimes, drive};
-use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes};
+use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, ms, processes};
 
 /// Standbys, rounds, and the maximum time ratio against bare containers.
 const SIZES: [(u32, usize, f64); 2] = [(2, 12, 1.2), (16, 5, 1.25)];
@@ -49,7 +50,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn bring_up(bench: &mut Bench) -> Run<()> {
-    bench.share_time_among(SIZES.len() + 1 + MESHES.len());
+    bench.share_time_among(SIZES.len() + 2 + MESHES.len());
     for (standbys, rounds, _) in SIZES {
         let case = format!("process 1+{standbys}");
         if bench.wants(&case) {
@@ -74,12 +75,43 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
         }
     }
 
+    let case = "docker servers";
+    if bench.wants(case) {
+        against_bare_servers(bench, case).await?;
+    }
+
     for count in MESHES {
         let case = format!("docker mesh of {count}");
         if bench.wants(&case) {
             mesh(bench, &case, count).await?;
         }
     }
+    Ok(())
+}
+
+/// Shows how much of the time beyond that of sleeping containers is PostgreSQL's own start.
+async fn against_bare_servers(bench: &mut Bench, case: &str) -> Run<()> {
+    let (standbys, rounds, limit) = SIZES[0];
+    let count = standbys as usize + 1;
+    let dir = processes::work_dir()?;
+    let backend = Containers::new(dir.path()).await?;
+    let measure = async |side| {
+        let began = Instant::now();
+        let took = match side {
+            0 => docker::bare(&backend.engine, &backend.template, count).await?,
+            1 => {
+                docker::start_bare_servers(&backend.engine, &backend.template, count).await?;
+                ms(began)
+            }
+            _ => backend.ours(standbys).await?.0.streaming,
+        };
+        docker::sweep().await;
+        Ok(took)
+    };
+    let [containers, servers, ours] = bench.alternate::<3>(bench.rounds(rounds), measure).await?;
+
+    bench.report(case, &format!("bare containers {:.0} ms", Spread::of(&containers)));
+    bench.compare(case, "ms", ("bare servers", &servers), &ours, Goal::AtMost(limit));
     Ok(())
 }
 

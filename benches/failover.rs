@@ -25,7 +25,7 @@ use replab_runtime::{Dirs, owner};
 use tokio::time::interval;
 use tokio_postgres::{Client, NoTls};
 
-use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
+use crate::common::{Bench, BenchError, Goal, Run, Spread, ms, processes};
 
 const ROUNDS: usize = 7;
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,7 +68,11 @@ async fn failover(bench: &mut Bench) -> Run<()> {
             &ours,
             Goal::AtMost(1.2),
         );
-        bench.report("kill / parts", &backend.parts());
+        bench.report("kill / parts", &describe_parts(&backend.splits.borrow()));
+        bench.report(
+            "kill / the script's parts",
+            &describe_parts(&backend.script_splits.borrow()),
+        );
         let [script, ours] = repointed;
         bench.compare(
             "kill / all repointed",
@@ -96,7 +100,7 @@ async fn failover(bench: &mut Bench) -> Run<()> {
                 TIMEOUT.as_millis()
             ),
         );
-        let above = crate::common::Spread::of(&ours).median - TIMEOUT.as_secs_f64() * 1e3;
+        let above = Spread::of(&ours).median - TIMEOUT.as_secs_f64() * 1e3;
         bench.goal(
             &format!("{case} / ms above the timeout"),
             above,
@@ -106,9 +110,20 @@ async fn failover(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
+fn describe_parts(splits: &[[f64; 4]]) -> String {
+    let median = |n: usize| Spread::of(&splits.iter().map(|split| split[n]).collect::<Vec<_>>()).median;
+    let [detected, elected, promoted, acked] = [0, 1, 2, 3].map(median);
+    format!(
+        "until it was detected {detected:.0} ms, elected {elected:.0}, promoted {promoted:.0}, \
+         a write acknowledged {acked:.0} (medians)"
+    )
+}
+
 struct Fixture {
     /// Of each failover of ours, in milliseconds: until it was known, chosen, promoted, acknowledged.
     splits: RefCell<Vec<[f64; 4]>>,
+    /// The same for the script. Its promotion ends when it sends the write that succeeds.
+    script_splits: RefCell<Vec<[f64; 4]>>,
     programs: Programs,
     dirs: Dirs,
     key: TemplateKey,
@@ -156,6 +171,7 @@ impl Fixture {
         };
         Ok(Self {
             splits: RefCell::default(),
+            script_splits: RefCell::default(),
             programs: Programs::find(None, None)?,
             key: TemplateKey::load_or_create(&dirs.cache)?,
             dirs,
@@ -239,20 +255,6 @@ impl Fixture {
         Ok((acked, all))
     }
 
-    /// Medians of the parts.
-    fn parts(&self) -> String {
-        let splits = self.splits.borrow();
-        let median =
-            |n: usize| crate::common::Spread::of(&splits.iter().map(|split| split[n]).collect::<Vec<_>>()).median;
-        format!(
-            "until it was detected {:.0} ms, elected {:.0}, promoted {:.0}, a write acknowledged {:.0} (medians)",
-            median(0),
-            median(1),
-            median(2),
-            median(3)
-        )
-    }
-
     /// The lower bound.
     async fn script(&self, turn: u32) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
@@ -273,10 +275,15 @@ impl Fixture {
             tokio::spawn(async move { lab.runtime.kill(&name("p")).await })
         };
         tokio::try_join!(s1.end_of_stream(), s2.end_of_stream())?;
+        let detected = ms(began);
         let (a, b) = tokio::try_join!(s1.position(), s2.position())?;
         let (new, other) = if a >= b { (&s1, &s2) } else { (&s2, &s1) };
+        let elected = ms(began);
         new.client.execute("SELECT pg_promote(wait => false)", &[]).await?;
-        let acked = new.first_commit(began, 1_000_000 + turn.cast_signed()).await?;
+        let promoted = new.first_commit(began, 1_000_000 + turn.cast_signed()).await?;
+        let acked = ms(began);
+        let parts = [detected, elected - detected, promoted - elected, acked - promoted];
+        self.script_splits.borrow_mut().push(parts);
         other.follow(new).await?;
         processes::streaming(&new.client, 1).await?;
         let all = ms(began);
@@ -336,9 +343,11 @@ impl Standby {
             .cast_unsigned())
     }
 
+    /// Returns when the successful attempt was sent, in milliseconds since `began`.
     async fn first_commit(&self, began: Instant, client: i32) -> Run<f64> {
         let promoted = Instant::now();
         let mut woken = false;
+        let mut sent = ms(began);
 
         // 25006: it is a standby still.
         while let Err(why) = self.client.execute(&self.insert, &[&client, &1_i64, &"x"]).await {
@@ -350,8 +359,9 @@ impl Standby {
                 woken = true;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+            sent = ms(began);
         }
-        Ok(ms(began))
+        Ok(sent)
     }
 
     async fn follow(&self, new: &Self) -> Run<()> {

@@ -14,6 +14,7 @@ use futures_util::future::{join_all, try_join_all};
 use replab_pg::sql::{self, CONTROL_ROLE, DATABASE};
 use replab_runtime::docker::{self, Engine, Image};
 use replab_runtime::{Owner, owner};
+use tokio_postgres::Client;
 
 use super::processes::{session, session_in, streaming};
 use super::{BenchError, Run, ms};
@@ -163,17 +164,22 @@ pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     Ok(ms(began))
 }
 
-/// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays,
-/// passwords or monitoring.
-pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
-    let began = Instant::now();
+/// Starts this many unconnected servers on copies of the template, all at once, and logs in to each.
+pub async fn start_bare_servers(engine: &Engine, template: &str, count: usize) -> Run<Vec<Client>> {
     let person = ManualSetup::start(engine, template).await?;
     let names: Vec<String> = (0..count).map(|n| format!("n{n}")).collect();
     let nodes: Vec<(&String, u16)> = names.iter().zip(free_ports(count)?).collect();
     let serve = "echo 'host all,replication all all trust' >/replab/data/pg_hba.conf && exec postgres -D /replab/data \
                  -c 'listen_addresses=*' -c unix_socket_directories=/tmp -c track_commit_timestamp=on";
     try_join_all(nodes.iter().map(|(name, port)| person.run(name, *port, serve))).await?;
-    let servers = try_join_all(nodes.iter().map(|(_, port)| session_in(*port, CONTROL_ROLE, DATABASE))).await?;
+    try_join_all(nodes.iter().map(|(_, port)| session_in(*port, CONTROL_ROLE, DATABASE))).await
+}
+
+/// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays,
+/// passwords or monitoring.
+pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
+    let began = Instant::now();
+    let servers = start_bare_servers(engine, template, count).await?;
     let subscriptions = |to: usize| {
         (0..count)
             .filter(move |from| *from != to)
