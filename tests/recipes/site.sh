@@ -67,14 +67,21 @@ export -p >~/variables" </dev/null ;;
     esac
 }
 
+# Adds the last command to the earlier ones. By itself, `sh -e` ignores an error on the left of `&&`.
+finish_command() {
+    earlier=$earlier$last last=''
+    case $prompt in *\$) earlier=$(printf '%s\n(exit $?)' "$earlier") ;; esac
+}
+
 # Runs the commands that were typed at one prompt, and keeps the last two outputs.
 run_typed() {
     [ -n "$earlier$last" ] || return 0
+    finish_command
     output_before=$output
     output=$(mktemp "$SITE/typed.XXXXXX")
-    run_at_prompt "$earlier$last" >"$output" || [ $ON_ERROR_STOP = 0 ] || { cat "$output"; exit 1; }
+    run_at_prompt "$earlier" >"$output" || [ $ON_ERROR_STOP = 0 ] || { cat "$output"; exit 1; }
     cat "$output"
-    earlier='' last=''
+    earlier=''
 }
 
 last_shows() { run_at_prompt "$checked" | grep -wF "$1"; }
@@ -98,7 +105,7 @@ type_in() {
             case $line in
                 '#'* | '') obey "$line"; continue ;;
                 ' '*) ;;
-                "$prompt "*) earlier=$earlier$last last='' line=${line#* } ;;
+                "$prompt "*) finish_command; line=${line#* } ;;
                 *) run_typed; prompt=${line%% *} line=${line#* } ;;
             esac
             last="$last

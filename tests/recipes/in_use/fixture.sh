@@ -89,6 +89,11 @@ back_up_before() {
     segment=$(sql p 'SELECT pg_walfile_name(pg_switch_wal() - 1)')
     eventually "archive/$segment" ls "archive/$segment"
 }
+check_restored_copy() {
+    gives r 'SELECT pg_is_in_recovery()' f
+    gives r "SELECT count(*) FROM pg_file_settings WHERE name LIKE 'recovery_target%'" 0
+    if grep 'entering standby mode' r/server.log; then fail 'the copy was a standby'; fi
+}
 restore_to_target() {
     TARGET_TIME=$(cat target)
     follow point-in-time
