@@ -69,7 +69,7 @@ impl Window for RecipesWindow {
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
-        let foot = "←→ recipes   ↑↓ scroll   Esc closes   HOST$ is a shell, HOST=# is psql";
+        let foot = "←→ recipes  ↑↓ scroll  Esc closes  HOST$ is a shell, HOST=# is psql";
         let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
         let lines = markdown::render(&self.recipes[self.shown], inner.width.into(), &view.theme);
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
