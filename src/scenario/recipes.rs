@@ -64,14 +64,14 @@ impl Recipe {
                 Some(value) => remove_common_indentation(&value.text).trim().to_owned(),
                 None => String::new(),
             };
-            let texts_of = |field| table.texts(field).into_iter().map(|value| value.text).collect();
+            let list_of = |field| table.texts(field).into_iter().map(|value| value.text).collect();
             Self {
                 name: text_of("name"),
                 title: text_of("title"),
                 purpose: text_of("purpose"),
                 text: text_of("text"),
-                needs: texts_of("needs"),
-                differences: texts_of("differences"),
+                needs: list_of("needs"),
+                differences: list_of("differences"),
                 warning: text_of("warning"),
                 check: text_of("check"),
                 commands: text_of("commands"),
