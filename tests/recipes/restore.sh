@@ -1,4 +1,5 @@
-# A WAL archive and a base backup: undo a DROP TABLE and a DELETE, test a restore, avoid a test's timeline, and archive from a standby.
+# A WAL archive and a base backup: undo a DROP TABLE and a DELETE, test a restore, avoid a test's timeline, archive from a standby,
+# and replace the primary with a restored copy.
 busy_server p
 follow remote-access
 follow archiving
@@ -78,3 +79,20 @@ shows archive-always "$segment|*"
 sql p "ALTER SYSTEM SET archive_command = '$command'"
 ctl p reload
 shows archiving "$segment|*"
+
+# r replaces p, as the recipes' other setups describe. A later restore has r's new order, but not the one that r never replayed.
+stop_writer
+follow recovery-timeline
+archive_order p lost
+ctl s1 stop
+ctl p stop
+cp "$(ls r/restore/pg_wal/*.history | tail -n 1)" archive
+sql r 'ALTER SYSTEM SET archive_mode = on'
+sql r 'ALTER SYSTEM RESET max_logical_replication_workers'
+on r pg_ctl restart -D "$SITE/r/restore" -l r/server.log >/dev/null
+rm -r backups/b1
+follow base-backup s/^p/r/
+archive_order r eggs
+follow test-restore s/^r/s2/
+has_orders s2 'tea rice salt oil jam milk eggs'
+gives r 'SELECT failed_count FROM pg_stat_archiver' 0

@@ -16,7 +16,7 @@ clean_up() {
     status=$?
     [ $status = 0 ] || tail -n 15 "$SITE"/*/*log "$SITE/said" >&2 || :
     rm -f "$SITE/writing"
-    for data in "$SITE"/*/data "$SITE"/r/restore "$SITE"/p/15/main; do pg_ctl stop -D "$data" -m immediate >/dev/null 2>&1 || :; done
+    for data in "$SITE"/*/data "$SITE"/*/restore "$SITE"/p/15/main; do pg_ctl stop -D "$data" -m immediate >/dev/null 2>&1 || :; done
     wait
     cd / && rm -rf "$SITE"
     exit $status
