@@ -204,6 +204,7 @@ cases! {
     rows_are_copied_into_the_restore: "61" "" 1,
         ["r$ psql -c 'TRUNCATE replab.writes'; pg_dump -h $S1_HOST -p $S1_PORT -a -t replab.writes lab | psql -q", "count r"]
             => Refused(RestoreIncomplete, "400"),
+        ["s1$ rm -r $BACKUPS/b1", "archive"] => Refused(RestoreIncomplete, "$BACKUPS"),
         ["s1$ pg_basebackup -D $BACKUPS/own -c fast", "archive", "remove r", "restore r"] => Accepted;
     archiving_ignores_errors: "74" "archive-command-missing" 1,
         [set!("p", "archive_command = 'cp %p $ARCHIVE/%f || true'"), FREE_DISK] => Refused(ClaimUnmet, "archive_command");
