@@ -256,6 +256,9 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
         let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
         let is_whole = (0..pages).any(|_| {
             let drawn = picture(&lab, &view, (80, THREE_SCREENS));
+            let last_line = drawn.lines().take_while(|line| !line.contains("←→ recipes")).last();
+            let is_full = drawn.contains("▼ more") || last_line.unwrap().contains(char::is_alphanumeric);
+            assert!(is_full, "{drawn}");
             press(&mut view, &lab, Key::Right);
             recipe
                 .commands

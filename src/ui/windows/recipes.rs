@@ -12,8 +12,7 @@ use crate::view::{KeyResult, View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
 use crate::windows::cursor::{scroll_from_top, wrapped_index};
 
-/// Columns and lines of the window: every shipped recipe but `patroni-config` fits, if the screen has room.
-const SIZE: (u16, u16) = (80, 53);
+const MAX_WIDTH: u16 = 80;
 
 #[derive(Debug)]
 pub struct RecipesWindow {
@@ -70,8 +69,11 @@ impl Window for RecipesWindow {
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
         let foot = "←→ recipes  ↑↓ scroll  Esc closes  HOST$ is a shell, HOST=# is psql";
-        let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
-        let lines = markdown::render(&self.recipes[self.shown], inner.width.into(), &view.theme);
+        // The frame takes two rows, and with its margins four columns.
+        let text_width = MAX_WIDTH.min(buf.area.width).saturating_sub(4);
+        let lines = markdown::render(&self.recipes[self.shown], text_width.into(), &view.theme);
+        let height = u16::try_from(lines.len() + 2).unwrap_or(u16::MAX);
+        let inner = draw_window_frame(buf, (MAX_WIDTH, height), &title, foot, &view.theme);
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 
