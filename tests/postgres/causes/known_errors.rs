@@ -302,7 +302,7 @@ cases! {
     copy_not_permitted: "copy-not-permitted" on "x", steps([
         subscribe("SELECT", "GRANT SELECT ON notes TO replab_repl"),
         run(&[
-            "shell x psql -c \"ALTER SUBSCRIPTION sub CONNECTION 'host=$P_HOST port=$P_PORT dbname=shop user=replab_repl'\"",
+            "sql p REVOKE pg_read_all_data FROM replab_repl",
             "shell p psql shop -c 'CREATE TABLE tags (id int)'",
             "shell x psql -c 'CREATE TABLE tags (id int)' -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'",
         ]),
