@@ -201,11 +201,6 @@ cases! {
     subscriber_streams_as_the_superuser: "75" "subscription-disabled" 1,
         ["x$ psql -c \"ALTER SUBSCRIPTION sub CONNECTION 'host=$P_HOST port=$P_PORT dbname=shop user=replab'\"", ENABLE]
             => Refused(ClaimUnmet, "replab_repl");
-    rows_are_copied_into_the_restore: "61" "" 1,
-        ["r$ psql -c 'TRUNCATE replab.writes'; pg_dump -h $S1_HOST -p $S1_PORT -a -t replab.writes lab | psql -q", "count r"]
-            => Refused(RestoreIncomplete, "400"),
-        ["s1$ rm -r $BACKUPS/b1", "archive"] => Refused(RestoreIncomplete, "$BACKUPS"),
-        ["s1$ pg_basebackup -D $BACKUPS/own -c fast", "archive", "remove r", "restore r"] => Accepted;
     archiving_ignores_errors: "74" "archive-command-missing" 1,
         [set!("p", "archive_command = 'cp %p $ARCHIVE/%f || true'"), FREE_DISK] => Refused(ClaimUnmet, "archive_command");
     subscriber_drops_its_key: "75" "subscription-disabled" 1,
@@ -360,6 +355,23 @@ async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
     );
     harness.close().await;
 }
+
+async fn rows_are_copied_into_the_restore(mut harness: Harness) {
+    open_task(&mut harness, script_of("61", ""), 1).await;
+    let copy = "r$ psql -c 'TRUNCATE replab.writes'; pg_dump -h $S1_HOST -p $S1_PORT -a -t replab.writes lab | psql -q";
+    attempt(&mut harness, &[copy, "count r"], Refused(RestoreIncomplete, "400")).await;
+
+    let remove_backup = ["s1$ rm -r $BACKUPS/b1"];
+    attempt(&mut harness, &remove_backup, Refused(RestoreIncomplete, "$BACKUPS")).await;
+
+    type_repair(&mut harness, &["remove r", "s1$ pg_basebackup -D $BACKUPS/own -c fast"]).await;
+    let own = "own".parse().unwrap();
+    let is_listed = |model: Model| model.recovery.backup(&own).is_some();
+    harness.until_true("the new backup", is_listed).await;
+    attempt(&mut harness, &["restore r"], Accepted).await;
+    harness.close().await;
+}
+on_backends! { shape_of("61"); rows_are_copied_into_the_restore; }
 
 /// For the lessons that need a newer PostgreSQL than the installed one may be.
 async fn attempt_in_docker(lesson: &str, lines: &[&str], expected: Verdict) {
