@@ -90,9 +90,15 @@ cp "$(ls r/restore/pg_wal/*.history | tail -n 1)" archive
 sql r 'ALTER SYSTEM SET archive_mode = on'
 sql r 'ALTER SYSTEM RESET max_logical_replication_workers'
 on r pg_ctl restart -D "$SITE/r/restore" -l r/server.log >/dev/null
-rm -r backups/b1
+mv backups/b1 backups/old
 follow base-backup s/^p/r/
 archive_order r eggs
 follow test-restore s/^r/s2/
 has_orders s2 'tea rice salt oil jam milk eggs'
 gives r 'SELECT failed_count FROM pg_stat_archiver' 0
+
+# The older backup finds r's timeline only through the history file that was copied.
+on s2 pg_ctl stop -D s2/restore -m immediate >/dev/null
+rm -r s2/restore
+follow test-restore 's/^r/s2/; s/b1/old/'
+has_orders s2 'tea rice salt oil jam milk eggs'
