@@ -4,7 +4,7 @@ use insta::assert_snapshot;
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
+use replab_model::cluster::nodes::sample::{NodeState, Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::observations::PatroniObservation;
@@ -182,6 +182,16 @@ fn cause_of_a_handover_depends_on_how_the_key_ended() {
         assert!(handovers[0].cause.contains(cause.description()), "{handovers:?}");
         assert!(handovers[0].by_patroni && handovers[0].new.as_deref() == Some("s2"));
     }
+    assert_snapshot!(journals());
+}
+
+#[test]
+fn freeze_and_thaw_say_that_patroni_is_down() {
+    let mut lab = healthy_lab();
+    end_service(&mut lab, Service::Patroni(name("s1")));
+    lab.command_ok("freeze s1");
+    lab.state("s1", NodeState::Frozen);
+    lab.command_ok("thaw s1");
     assert_snapshot!(journals());
 }
 

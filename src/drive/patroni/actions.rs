@@ -58,6 +58,12 @@ pub async fn execute(op: &Operation, action: &PatroniAction) -> ActionResult {
 async fn act_on_service(op: &Operation, patroni: &Patroni, action: ServiceAction, service: &Service) -> Result<()> {
     let lab = &op.lab;
     let services = lab.runtime.services()?;
+
+    // A command for a whole node may find only its PostgreSQL, and must not report a Patroni that doesn't exist.
+    if action != ServiceAction::Start && !services.is_up(service) {
+        return Ok(());
+    }
+
     let step = match action {
         ServiceAction::Kill => "SIGKILL",
         ServiceAction::Stop => "SIGTERM",

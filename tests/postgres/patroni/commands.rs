@@ -1,9 +1,10 @@
 //! The lab's commands under Patroni, and who may use Patroni's API and etcd.
 
 use replab_model::cluster::command::Command;
+use replab_model::cluster::patroni::{Service, ServiceState};
 
 use super::{assert_holds, count_lost_soundly, run_all, shell, until, until_writes};
-use crate::support::harness::Harness;
+use crate::support::harness::{Harness, name};
 
 on_both_versions! {
     settings_go_through_patroni: 1,
@@ -12,6 +13,7 @@ on_both_versions! {
     changes_need_the_labs_secret: 1,
     nodes_are_stopped_restarted_and_reset: 3,
     heal_starts_patroni_and_etcd_together: 1,
+    killed_patroni_stays_down_when_its_node_is_thawed: 1,
 }
 
 async fn settings_go_through_patroni(lab: &mut Harness) {
@@ -144,4 +146,24 @@ async fn heal_starts_patroni_and_etcd_together(lab: &mut Harness) {
     until(lab, "streaming = 2").await;
     until_writes(lab, 20).await;
     count_lost_soundly(lab).await;
+}
+
+async fn killed_patroni_stays_down_when_its_node_is_thawed(lab: &mut Harness) {
+    let service = Service::Patroni(name("s1"));
+    for command in ["patroni kill s1", "freeze s1", "thaw s1"] {
+        lab.command(command).await;
+        let patroni = lab.model().group.patroni.as_ref().unwrap();
+        assert_eq!(patroni.state_of(&service), Some(ServiceState::Down), "{command}");
+    }
+
+    let start: Command = "patroni start s1".parse().unwrap();
+    lab.until_true("the advice", |model| model.advice().contains(&start))
+        .await;
+    lab.command(&start.to_string()).await;
+
+    // Only a working Patroni passes this on to its server.
+    lab.command("set work_mem 7MB").await;
+    lab.until_psql("s1", "SHOW work_mem", "7MB").await;
+    until(lab, "streaming = 2").await;
+    assert_eq!(count_lost_soundly(lab).await, 0);
 }

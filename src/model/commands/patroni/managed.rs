@@ -314,7 +314,15 @@ impl CommandHandler for ManagedCommand {
             ),
             None => String::new(),
         };
+        let member = model.patroni.as_ref().and_then(|patroni| patroni.member(node));
+        let is_patroni_down = member.is_some_and(|member| member.process == ServiceState::Down);
         match action {
+            PowerAction::Freeze if is_patroni_down => {
+                (Tone::Warn, format!("{node} is frozen, and its Patroni is down{wait}"))
+            }
+            PowerAction::Thaw if is_patroni_down => {
+                (Tone::Warn, format!("{node} was thawed, but its Patroni is still down"))
+            }
             PowerAction::Kill => (Tone::Warn, format!("{node} was killed, along with its Patroni{wait}")),
             PowerAction::Freeze => (Tone::Warn, format!("{node} is frozen, along with its Patroni{wait}")),
             PowerAction::Stop => (
