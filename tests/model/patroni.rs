@@ -4,13 +4,14 @@ use insta::assert_snapshot;
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{NodeState, Observation, Role, Sample};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_model::cluster::patroni::{
     DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState,
 };
+use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::check_admission;
 use replab_report::Report;
 use replab_ui::panels::shell::ShellScreen;
@@ -193,6 +194,22 @@ fn freeze_and_thaw_say_that_patroni_is_down() {
     lab.state("s1", NodeState::Frozen);
     lab.command_ok("thaw s1");
     assert_snapshot!(journals());
+}
+
+#[test]
+fn patronis_messages_do_not_repeat_a_finding() {
+    let mut lab = healthy_lab();
+    for message in [
+        "starting as a secondary",
+        "restarting after failure",
+        "Still starting up as a standby.",
+    ] {
+        let refusal = NodeObservation::Unreachable("FATAL 57P03: the database system is starting up".into());
+        lab.msg(Msg::Observed(Observation::Node(name("s1"), refusal)));
+        observe(&mut lab, PatroniObservation::Log(name("s1"), vec![message.to_owned()]));
+        lab.settle();
+    }
+    assert_eq!(lab.count(&EntryKind::Finding(name("s1"), Symptom::NoAnswer)), 1);
 }
 
 #[test]

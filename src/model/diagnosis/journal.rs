@@ -207,11 +207,12 @@ fn identity_of(model: Model, finding: &Finding) -> String {
         let transaction = error.transaction_end().map(|lsn| lsn.to_string());
         return without_numbers(&error.quote()) + &transaction.unwrap_or_default();
     }
+    if let Cause::ClientError(why) = finding.cause {
+        return without_numbers(why);
+    }
 
     let diagnosis = model.diagnose(finding);
-    if matches!(finding.cause, Cause::ClientError(_)) {
-        without_numbers(&diagnosis.evidence.concat())
-    } else if finding.symptom == Symptom::ForeignSender {
+    if finding.symptom == Symptom::ForeignSender {
         diagnosis.explanation
     } else {
         diagnosis.cause.to_string()
