@@ -34,6 +34,8 @@ everywhere! { WriterPlan::default();
     removed_standby_that_the_rule_lists_is_reported;
     cut_that_misses_a_direct_connection_says_so [in_docker_18: Extended];
     paused_standby_that_cannot_reconnect_is_explained;
+    start_that_waits_behind_a_cut_link_is_repaired;
+    start_that_waits_behind_a_refusing_link_is_repaired;
 }
 
 on_backends! { (Topology::primary_with_standbys(2).with_archive(ArchiveMode::On).unwrap(), WriterPlan::default());
@@ -227,6 +229,29 @@ async fn cut_off_clients_are_reported(harness: Harness) {
 async fn paused_standby_that_cannot_reconnect_is_explained(harness: Harness) {
     let mut walk = after(harness, "replay pause s1; restart p").await;
     until_finding(&mut walk, Symptom::NotConnected, "replay-paused").await;
+    walk.finish().await;
+}
+
+async fn start_that_waits_behind_a_cut_link_is_repaired(harness: Harness) {
+    start_without_wal(harness, "cut p s1").await;
+}
+
+async fn start_that_waits_behind_a_refusing_link_is_repaired(harness: Harness) {
+    start_without_wal(harness, "refuse p s1").await;
+}
+
+/// Like a rewound server, this copy accepts no connections until it has received some WAL.
+async fn start_without_wal(harness: Harness, fault: &str) {
+    let copy = "cp $PGDATA/*.conf ~ && rm -r $PGDATA/* && \
+                pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -X none -R -c fast --no-sync && cp ~/*.conf $PGDATA";
+    let commands = format!("stop s1; shell s1 {copy}; {fault}; shell s1 pg_ctl -W start");
+    let mut walk = after(harness, &commands).await;
+
+    let is_advised = |model: Model| {
+        let is_waiting = model.findings().iter().any(|found| found.symptom == Symptom::NoAnswer);
+        is_waiting && advice(model) == ["heal"]
+    };
+    walk.harness.until_true("the advice", is_advised).await;
     walk.finish().await;
 }
 

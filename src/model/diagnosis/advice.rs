@@ -8,11 +8,13 @@
 //! then fails, the advice becomes `rejoin p rebuild`.
 
 use crate::cluster::archive::archiver::CommandKind;
+use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{
     Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RejoinMethod, RestoreCommand,
     RuleCommand, ShellLine, SubscriptionCommand,
 };
 use crate::cluster::failover::carried_rule;
+use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
@@ -196,7 +198,9 @@ impl Model<'_> {
 
     /// The fix for a finding whose cause names none.
     fn fix_from_cluster(self, finding: &Finding) -> Option<Step> {
-        if self.patroni.is_some() || matches!(finding.cause, Cause::Command(_)) {
+        if finding.symptom == Symptom::NoAnswer {
+            self.fix_for_recovery_without_wal(finding.node)
+        } else if self.patroni.is_some() || matches!(finding.cause, Cause::Command(_)) {
             None
         } else if finding.cause == Cause::Rule {
             self.fix_for_unmet_rule(finding.node)
@@ -207,6 +211,20 @@ impl Model<'_> {
         } else {
             self.fix_for_duplicate_key(finding)
         }
+    }
+
+    /// A standby that was rewound or copied accepts no connections until it has received some WAL. No sample can show
+    /// its upstream yet, so the primary counts too.
+    fn fix_for_recovery_without_wal(self, node: &Node) -> Option<Step> {
+        let (_, why) = node.unreachable.as_ref()?;
+        if find_client_error(&why.message)?.name != CauseName::StillRecovering || node.is_restored {
+            return None;
+        }
+
+        let mut sources = node.upstream.iter().chain(&self.primary);
+        let source = sources.find(|source| self.has_blocked_link(&node.name, source))?;
+        let effect = format!("repairs its link to {source}, which can't carry any WAL now");
+        Some(Step::with_warning(Command::HEAL, &effect))
     }
 
     /// Gives a standby the primary as its upstream, if its own is down, gone, a former primary, or unable to serve it.
