@@ -5,6 +5,7 @@ use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::patroni::PatroniPlan;
 use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::verdict::Verdict;
@@ -13,6 +14,7 @@ use replab_model::{Lab, Model};
 use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::{Harness, name};
 use crate::support::journal::result_of;
+use crate::support::patroni::INSTALLED;
 use crate::support::phrases;
 use crate::support::screen::{picture, view};
 use crate::walk::Walk;
@@ -252,6 +254,23 @@ async fn start_without_wal(harness: Harness, fault: &str) {
         is_waiting && advice(model) == ["heal"]
     };
     walk.harness.until_true("the advice", is_advised).await;
+    walk.finish().await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn leader_that_is_shutting_down_is_not_suggested_for_a_kill() {
+    let topology = Topology::under_patroni(PatroniPlan {
+        etcd_members: 1,
+        haproxy: false,
+    });
+    let Some(harness) = Harness::under_patroni(INSTALLED, (topology, WriterPlan::default()), None).await else {
+        return;
+    };
+    let mut walk = after(harness, "isolate p").await;
+    until_finding(&mut walk, Symptom::Stopping, "shutdown-waits-for-receivers").await;
+
+    // The walk checks the suggestion after each command.
+    complete(&mut walk, "kill s2").await;
     walk.finish().await;
 }
 
