@@ -212,6 +212,27 @@ fn patronis_messages_do_not_repeat_a_finding() {
     assert_eq!(lab.count(&EntryKind::Finding(name("s1"), Symptom::NoAnswer)), 1);
 }
 
+/// Whether the lab advises killing s1's Patroni, this long after that fell silent and `then` happened.
+fn advises_kill(silent_ms: u64, then: impl FnOnce(&mut Lab)) -> bool {
+    let mut lab = healthy_lab();
+    observe(&mut lab, PatroniObservation::Status(name("s1"), None));
+    lab.state("s1", NodeState::Exited(None));
+    then(&mut lab);
+    lab.wait_ms(silent_ms);
+    let kill = "patroni kill s1".parse().unwrap();
+    lab.model.first_group().advice().contains(&kill)
+}
+
+#[test]
+fn only_a_hung_patroni_without_a_server_is_to_be_killed() {
+    assert!(advises_kill(6_000, |_| {}));
+    assert!(!advises_kill(1_000, |_| {}));
+    assert!(!advises_kill(6_000, |lab| observe_status(lab, "s1", "replica")));
+    assert!(!advises_kill(6_000, |lab| lab.state("s1", NodeState::Running)));
+    assert!(!advises_kill(6_000, |lab| lab.command_ok("cut s1 etcd")));
+    assert!(!advises_kill(6_000, |lab| drop(lab.command("stop s1"))));
+}
+
 #[test]
 fn commands_are_refused_with_the_next_step() {
     let lab = healthy_lab();

@@ -52,9 +52,7 @@ impl<'a> Model<'a> {
             && vacant_since.is_some_and(|since| self.shared.now.ms_since(since) >= ELECTION_MS);
 
         // The API queries the server.
-        let silent_ms = self.shared.now.ms_since(member.changed_at.max(node.state_since));
-        let is_silent =
-            member.status.is_none() && node.is_responding() && silent_ms >= self.shared.extended(API_SILENCE_MS);
+        let is_silent = node.is_responding() && self.is_api_silent(node, member);
 
         let state = if self.is_stopped_with_node(member) {
             return None;
@@ -72,6 +70,20 @@ impl<'a> Model<'a> {
             return None;
         };
         Some((state, Cause::Patroni))
+    }
+
+    fn is_api_silent(self, node: &Node, member: &Member) -> bool {
+        let silent_ms = self.shared.now.ms_since(member.changed_at.max(node.state_since));
+        member.status.is_none() && silent_ms >= self.shared.extended(API_SILENCE_MS)
+    }
+
+    /// Whether a Patroni is running and silent, and neither etcd nor a command in progress explains that.
+    pub(super) fn seems_hung(self, node: &Node, member: &Member) -> bool {
+        let mut commands = self.active_commands();
+        member.is_running()
+            && self.is_api_silent(node, member)
+            && self.patroni_problem(node).is_none()
+            && !commands.any(|command| command.facts().names.contains(&node.name))
     }
 
     /// Explains a problem of a node's Patroni.

@@ -1,7 +1,7 @@
 //! Adapts a diagnosis to Patroni: what that has logged, what it will do, and the next steps that don't fight it.
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{PatroniCommand, ShellLine};
+use crate::cluster::command::{PatroniCommand, ServiceAction, ShellLine};
 use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, START_SERVER};
 use crate::cluster::patroni::{DynamicConfig, SCOPE};
 use crate::cluster::replication::sync_rule::SyncRule;
@@ -42,6 +42,12 @@ impl Model<'_> {
                                       if the rule persists, look for it in `patronictl show-config`.";
             let reset = r#"psql -c "ALTER SYSTEM RESET synchronous_standby_names" -c "SELECT pg_reload_conf()""#;
             diagnosis.fix = vec![ShellLine::new(name, reset)];
+        }
+
+        if finding.symptom == Symptom::Down && self.seems_hung(finding.node, member) {
+            diagnosis.explanation += " Patroni should start it, but its REST API isn't responding, so it may be hung. \
+                                      Kill Patroni, and then start the node.";
+            diagnosis.lab_command = Some(PatroniCommand::Patroni(ServiceAction::Kill, name.clone()).into());
         }
 
         let is_repaired_by_patroni = matches!(

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use replab_model::Model;
+use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::diagnosis::explanation::Diagnosis;
 
@@ -23,6 +24,7 @@ on_both_versions! {
     error_that_ends_patroni_is_quoted: 1,
     wrong_address_of_etcd_is_no_healthy_node: 1,
     silent_api_is_no_healthy_node: 1,
+    hung_patroni_is_replaced_once_its_server_is_down: 1,
     other_scope_is_named: 1,
     missing_hba_line_leads_to_patronis_configuration: 1,
     fix_for_a_diverged_leader_saves_its_stranded_writes: 1,
@@ -223,9 +225,12 @@ async fn wrong_address_of_etcd_is_no_healthy_node(lab: &mut Harness) {
     assert!(shell(lab, "s2", &diagnosis.inspect[0].script).await.contains(":1\n"));
 }
 
+async fn signal_patroni(lab: &mut Harness, node: &str, signal: &str) {
+    shell(lab, node, &format!("pkill -{signal} -f \"python.* $HOME/patroni.yml\"")).await;
+}
+
 async fn silent_api_is_no_healthy_node(lab: &mut Harness) {
-    let signal = |name: &str| format!("pkill -{name} -f \"python.* $HOME/patroni.yml\"");
-    shell(lab, "s2", &signal("STOP")).await;
+    signal_patroni(lab, "s2", "STOP").await;
     let diagnosis = until_explained(lab, "s2", "its REST API isn't responding").await;
     assert!(
         lab.model()
@@ -236,8 +241,22 @@ async fn silent_api_is_no_healthy_node(lab: &mut Harness) {
     shell(lab, "s2", &diagnosis.inspect[0].script).await;
     lab.try_command("switchover s2").await.unwrap_err();
 
-    shell(lab, "s2", &signal("CONT")).await;
+    signal_patroni(lab, "s2", "CONT").await;
     until_all_healthy(lab).await;
+}
+
+async fn hung_patroni_is_replaced_once_its_server_is_down(lab: &mut Harness) {
+    signal_patroni(lab, "s2", "STOP").await;
+    lab.command("postgres kill s2").await;
+    for step in ["patroni kill s2", "start s2"] {
+        let advice: Command = step.parse().unwrap();
+        lab.until_true(step, |model| model.advice().contains(&advice)).await;
+        lab.command(step).await;
+    }
+
+    until(lab, "streaming = 2").await;
+    until_all_healthy(lab).await;
+    assert_eq!(count_lost_soundly(lab).await, 0);
 }
 
 async fn other_scope_is_named(lab: &mut Harness) {
