@@ -40,7 +40,11 @@ async fn assert_throughout(harness: &mut Harness, ms: u64, holds: impl Fn(Model)
 }
 
 async fn failing_inspection_is_a_warning(mut harness: Harness) {
-    let hide = run(&["sql p ALTER FUNCTION pg_prepared_xact RENAME TO hidden"]);
+    // A prepared statement doesn't notice that a built-in function was renamed. A new schema invalidates them all.
+    let hide = run(&[
+        "sql p ALTER FUNCTION pg_prepared_xact RENAME TO hidden",
+        "sql p CREATE SCHEMA unused",
+    ]);
     let diagnosis = check(&mut harness, "inspection-fails", "p", hide).await;
     assert!(diagnosis.evidence.concat().contains("42883"), "{diagnosis:?}");
     until_healthy(&mut harness, "p").await;
