@@ -11,6 +11,7 @@ use replab::app::Reply;
 use replab::cli::Cli;
 use replab_exam::{ExamReport, TrialReport};
 use replab_model::cluster::command::Command;
+use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::work::exam::Trial;
 use replab_model::lessons::condition::Condition;
 use replab_recording::RecordingIndex;
@@ -21,8 +22,8 @@ use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 8] = [
-    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf",
+const RELEASES: [&str; 9] = [
+    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf", "535975fd",
 ];
 
 /// Asserts that every released name of this kind still exists.
@@ -232,6 +233,11 @@ fn json_has_its_fields() {
         only: BTreeMap::new(),
         lost_if_it_loses: 0,
     };
+    let undelivered = UndeliveredRows {
+        present_on: "a".parse().unwrap(),
+        missing_on: "b".parse().unwrap(),
+        rows: 1,
+    };
     let home = tempfile::tempdir().unwrap();
     let mistakes = format!("{ROOT}/tests/diagnostics/steps.toml");
     let mut today = BTreeSet::new();
@@ -249,7 +255,10 @@ fn json_has_its_fields() {
                 ..ExamReport::default()
             }),
         ),
-        ("report", json!({ "chaos": chaos, "sides": [side] })),
+        (
+            "report",
+            json!({ "chaos": chaos, "sides": [side], "undelivered": [undelivered] }),
+        ),
         ("do", json!(Reply::default())),
         ("notes", json!(Notes::default())),
         ("doctor", printed(&["doctor"], home.path())),
@@ -386,6 +395,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-28",
         "lesson-08-learner",
         "sandbox-02284adf",
+        "sandbox-535975fd",
         "sandbox-expire-failover",
         "sandbox-failover-warning",
         "sandbox-patroni",
@@ -456,6 +466,7 @@ fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades()
 #[test]
 fn a_released_course_with_extensions_and_a_corrected_lesson_gets_the_same_grades() {
     assert_same_course_grades("02284adf", &["--extensions", "extensions.toml"]);
+    assert_same_course_grades("535975fd", &["--extensions", "extensions.toml"]);
 }
 
 fn assert_same_course_grades(release: &str, options: &[&str]) {
@@ -482,7 +493,7 @@ fn assert_same_course_grades(release: &str, options: &[&str]) {
 
 #[test]
 fn released_hand_ins_with_repair_tests_get_the_same_reports() {
-    for (release, name) in [("901b8b00", "drill"), ("02284adf", "spare")] {
+    for (release, name) in [("901b8b00", "drill"), ("02284adf", "spare"), ("535975fd", "archive")] {
         let folder = format!("{ROOT}/tests/released/{release}/homework");
         let hand_in = fs::read(format!("{folder}/in/{name}.replab")).unwrap();
         let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
@@ -499,12 +510,14 @@ fn a_released_hand_in_of_an_unfinished_built_in_lesson_gets_the_same_grades() {
 
 #[test]
 fn a_released_progress_file_with_a_second_attempt_is_read() {
-    let listed = printed_for_homework("02284adf", "list --course course");
-    assert!(
-        listed[0]["progress"]["done"].is_string() && listed[1]["progress"]["done"].is_string(),
-        "{listed}"
-    );
-    assert_eq!(listed[0]["progress"]["right"], 2);
+    for (release, right) in [("02284adf", 2), ("535975fd", 3)] {
+        let listed = printed_for_homework(release, "list --course course");
+        assert!(
+            listed[0]["progress"]["done"].is_string() && listed[1]["progress"]["done"].is_string(),
+            "{listed}"
+        );
+        assert_eq!(listed[0]["progress"]["right"], right);
+    }
 }
 
 #[test]
