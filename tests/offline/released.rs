@@ -38,6 +38,18 @@ fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
     }
 }
 
+/// A teacher can only ask students to upgrade if `--version` tells the releases apart.
+#[test]
+fn the_version_is_newer_than_that_of_the_last_release() {
+    let numbers = |version: &str| -> Vec<u32> { version.split('.').map(|part| part.parse().unwrap()).collect() };
+    let last = RELEASES[RELEASES.len() - 1];
+    let report = fs::read(format!("{ROOT}/tests/recordings/format-2/sandbox-{last}.json")).unwrap();
+    let report: Value = serde_json::from_slice(&report).unwrap();
+
+    let released = numbers(report["replab"].as_str().unwrap());
+    assert!(numbers(Cli::command().get_version().unwrap()) > released);
+}
+
 #[test]
 fn lessons_have_their_names() {
     assert_kept("lessons", |name| replab_scenario::load(name).is_ok());
