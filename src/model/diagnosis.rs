@@ -49,5 +49,6 @@ mod known_fixes;
 pub(crate) mod old_errors;
 mod patroni;
 mod patroni_advice;
+pub mod situation;
 pub mod status;
 mod waits;

@@ -200,7 +200,7 @@ impl WriterClient {
                 .pace
                 .next_write_permit(&plan, &self.shared.burst, Instant::now);
             let is_time = match permit {
-                Permit::Now => true,
+                Permit::Now | Permit::Burst => true,
                 Permit::At(slot) => self.wait_for_deadline_or_plan(session, Some(slot)).await?,
                 Permit::Idle => {
                     let recheck_at = session.first.map(|_| Instant::now() + RECHECK_INTERVAL);
@@ -211,7 +211,7 @@ impl WriterClient {
                 continue;
             }
             if permit != Permit::Idle {
-                self.write_one_row(session).await?;
+                self.write_one_row(session, permit).await?;
             }
 
             // This comes after the first write, because a failover's downtime lasts until that is acknowledged.
@@ -262,7 +262,7 @@ impl WriterClient {
         Ok(())
     }
 
-    async fn write_one_row(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
+    async fn write_one_row(&mut self, session: &mut WriterSession, permit: Permit) -> Result<(), SessionEnd> {
         let id = WriteId {
             client: self.number,
             seq: self.seq + 1,
@@ -271,7 +271,10 @@ impl WriterClient {
             // The lab isn't consuming the recorded writes. Only a flush frees capacity, and it wakes all waiters.
             tokio::select! {
                 () = self.shared.pending.has_capacity.notified() => {}
-                () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
+                () = &mut session.cancelled => {
+                    self.record_burst_result(permit, Ack::Failed);
+                    return Err(SessionEnd::Cancelled);
+                }
             }
         }
 
@@ -297,6 +300,7 @@ impl WriterClient {
             None => (classifier.outcome_after_disconnect(), Some(SessionEnd::Cancelled)),
         };
 
+        self.record_burst_result(permit, outcome.ack);
         let message = outcome.diagnostic.map(|message| message.to_string());
         self.shared
             .pending
@@ -319,6 +323,12 @@ impl WriterClient {
                 Ok(())
             }
             None => Ok(()),
+        }
+    }
+
+    fn record_burst_result(&self, permit: Permit, ack: Ack) {
+        if permit == Permit::Burst {
+            self.shared.burst.record_result(ack);
         }
     }
 

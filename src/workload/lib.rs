@@ -17,6 +17,7 @@
 //!   change of target ends the connection, and so does [`Writers::stop`].
 
 mod acked_writes;
+mod burst;
 mod client;
 mod messages;
 mod pace;
@@ -37,6 +38,7 @@ pub use pending_writes::Latency;
 pub use readers::{ReadPlan, ReaderPool};
 use replab_model::WriteId;
 use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::cluster::work::burst::Burst;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_pg::Secret;
@@ -115,6 +117,8 @@ pub enum WriterEvent {
     Clients(BTreeMap<u32, ClientState>),
     /// The server's last message about a failed or warned write, or before the connection ended.
     ServerMessage(String),
+    /// The progress of a burst, whenever more of its writes have a result.
+    Burst(Burst),
 }
 
 /// The running writers. Dropping it ends them; [`Writers::stop`] also waits for their last events.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::{self, InFlight, Msg, WriterPulse};
+use replab_model::cluster::work::burst::Burst;
 use replab_model::cluster::work::ledger::Ack;
 use replab_model::cluster::work::readers::{ReadPulse, ReadTargets};
 use replab_model::{NodeName, WriteId};
@@ -111,6 +112,7 @@ struct WriterMetrics {
     waiting: Vec<InFlight>,
     clients: BTreeMap<u32, ClientState>,
     last_message: Option<String>,
+    burst: Option<Burst>,
 }
 
 impl WriterMetrics {
@@ -143,6 +145,7 @@ impl WriterMetrics {
                 self.clients.retain(|_, state| *state != ClientState::Gone);
             }
             WriterEvent::ServerMessage(text) => self.last_message = Some(text),
+            WriterEvent::Burst(burst) => self.burst = Some(burst),
         }
         Vec::new()
     }
@@ -165,6 +168,7 @@ impl WriterMetrics {
                 .filter(|state| **state == ClientState::Connected)
                 .count() as u32,
             last_error: refused.or_else(|| self.last_message.take()),
+            burst: self.burst.take(),
         }
     }
 }

@@ -1,42 +1,22 @@
 //! Rate limiting for the clients.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use replab_model::lock_ignoring_poison;
 
 use super::WriterConfig;
+use crate::burst::BurstCounter;
 
 /// The maximum schedule lag that is caught up. The rest is dropped, so there is no burst after a stall.
 const MAX_CATCH_UP: Duration = Duration::from_millis(50);
-
-/// The number of pending burst writes.
-#[derive(Debug, Default)]
-pub(super) struct BurstCounter(AtomicU64);
-
-impl BurstCounter {
-    pub(super) fn add_writes(&self, count: u64) {
-        self.0.fetch_add(count, Ordering::Relaxed);
-    }
-
-    fn try_take_one(&self) -> bool {
-        self.is_pending()
-            && self
-                .0
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
-                .is_ok()
-    }
-
-    pub(super) fn is_pending(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > 0
-    }
-}
 
 /// When a client may make its next write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Permit {
     Now,
+    /// Now, as a part of a burst.
+    Burst,
     At(Instant),
     /// Wait for another plan or a command.
     Idle,
@@ -68,7 +48,7 @@ impl RateLimiter {
             return Permit::Idle;
         }
         if burst.try_take_one() {
-            return Permit::Now;
+            return Permit::Burst;
         }
 
         match plan.rate {
@@ -159,7 +139,7 @@ mod tests {
         let got: Vec<_> = (0..3)
             .map(|_| pace.next_write_permit(&paused, &extra, Instant::now))
             .collect();
-        assert_eq!(got, [Permit::Now, Permit::Now, Permit::Idle]);
+        assert_eq!(got, [Permit::Burst, Permit::Burst, Permit::Idle]);
         extra.add_writes(1);
         let held = WriterConfig {
             held: true,
@@ -173,7 +153,7 @@ mod tests {
 
         assert_eq!(
             pace.next_write_permit(&paused, &extra, Instant::now),
-            Permit::Now,
+            Permit::Burst,
             "they are written later"
         );
         assert_eq!(pace.next_write_permit(&plan(None), &extra, Instant::now), Permit::Now);

@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::WriterConfig;
 use crate::acked_writes::AckedWrites;
-use crate::pace::{BurstCounter, RateLimiter};
+use crate::burst::BurstCounter;
+use crate::pace::RateLimiter;
 use crate::pending_writes::PendingWrites;
 
 #[derive(Clone, Debug)]

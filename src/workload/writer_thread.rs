@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::client::WriterClient;
-use crate::pending_writes::PendingWrites;
 use crate::shared::{WriterAssignment, WriterState};
 use crate::{WriterConfig, WriterEvent};
 
@@ -38,7 +37,7 @@ pub(super) async fn run(
     }
 
     while clients.join_next().await.is_some() {}
-    send_due_events(&shared.pending, &events).await;
+    send_due_events(&shared, &events).await;
 }
 
 /// Starts the clients that are missing and retires those that are too many, the youngest first. A retired client
@@ -121,7 +120,7 @@ async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<W
             _ = timeout_at(next_flush.into(), pending.has_first_ack.notified()).await;
         }
 
-        match send_due_events(pending, events).await {
+        match send_due_events(shared, events).await {
             Some(more) => is_more_due = more,
             None => return,
         }
@@ -130,8 +129,9 @@ async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<W
 }
 
 /// Sends what is due. None: the receiver is closed. Some(true): more will be due later, even without new records.
-async fn send_due_events(pending: &PendingWrites, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
-    let (due, more) = pending.take_events_and_more_due(Instant::now());
+async fn send_due_events(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
+    let (mut due, more) = shared.pending.take_events_and_more_due(Instant::now());
+    due.extend(shared.burst.take_progress().map(WriterEvent::Burst));
     for event in due {
         events.send(event).await.ok()?;
     }

@@ -50,5 +50,6 @@ pub mod handover;
 pub(crate) mod late_standbys;
 pub mod lineage;
 pub(crate) mod poll_standbys;
+pub mod primary_change;
 pub(crate) mod promotion;
 pub(crate) mod promotion_check;

@@ -21,6 +21,7 @@ use crate::cluster::primaries::shared_rows::{ConflictKind, ConflictOutcome, Conf
 use crate::cluster::primaries::subscriptions::ResolvedSubscription;
 use crate::cluster::restore::RestoreOutput;
 use crate::cluster::rules::Rules;
+use crate::cluster::work::burst::Burst;
 use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::ledger::{Ack, IdRange, WriteIds};
@@ -123,6 +124,9 @@ pub struct WriterPulse {
     /// The last reason why a client could not connect or write.
     #[serde(rename = "trouble")]
     pub last_error: Option<String>,
+    /// The progress of a `write`, if it has made any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub burst: Option<Burst>,
 }
 
 /// What can be done to nodes and links where the lab runs.

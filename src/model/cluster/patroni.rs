@@ -91,6 +91,9 @@ pub struct DynamicConfig {
     pub ttl_s: u64,
     pub loop_wait_s: u64,
     pub synchronous_mode: SynchronousMode,
+    /// `synchronous_node_count`. None in older recordings.
+    #[serde(default)]
+    pub synchronous_node_count: Option<u32>,
     /// `synchronous_mode_strict`. It counts only with a synchronous mode.
     pub is_strict: bool,
     pub has_failsafe_mode: bool,

@@ -28,7 +28,7 @@
 //!
 //! 1. Add a variant at the end of [`Rules`], and move `#[default]` to it. Recordings contain the variants' names, so
 //!    never rename or remove one.
-//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V6`, for example. Say in its
+//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V7`, for example. Say in its
 //!    comment what the lab did before.
 //! 3. Branch on that method, and keep the old code in the other branch.
 //! 4. Add a test that sends the same messages under the previous version and under today's, and asserts both outcomes.
@@ -48,8 +48,9 @@ pub enum Rules {
     V2,
     V3,
     V4,
-    #[default]
     V5,
+    #[default]
+    V6,
 }
 
 impl Rules {
@@ -157,6 +158,17 @@ impl Rules {
     /// Whether a standby that streams from itself has a problem. Before, it was healthy.
     pub(crate) fn reports_streaming_from_itself(self) -> bool {
         self >= Self::V5
+    }
+
+    /// Whether a commit that is only slow leaves the clients' lane, and so their outage, as it is. Before, any wait of
+    /// half a second counted as blocked.
+    pub(crate) fn tolerates_slow_commits(self) -> bool {
+        self >= Self::V6
+    }
+
+    /// Whether, under Patroni, a `sync` waits for an earlier one. Before, both ran at once, and one of them timed out.
+    pub(crate) fn orders_rules_under_patroni(self) -> bool {
+        self >= Self::V6
     }
 }
 

@@ -1,6 +1,7 @@
 //! What clients write and read, and what became of it.
 
 pub(crate) mod acked_wal;
+pub mod burst;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod commit_cost;
@@ -11,6 +12,7 @@ pub mod exam;
 pub mod history;
 pub mod ledger;
 pub mod loss;
+pub mod loss_estimate;
 pub(crate) mod missing_wal;
 pub mod node_rows;
 pub mod other_writers;

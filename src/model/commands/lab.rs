@@ -207,7 +207,7 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
         let own_rows = model.primary.as_ref().and_then(|name| reading.nodes.get(name)?.rows());
         verification.own_rows = own_rows.cloned().unwrap_or_default();
         // Subscribers already get a commit that is still waiting for a standby, and that is invisible here.
-        let ended = if model.view().has_blocked_commits() {
+        let ended = if model.view().has_long_waits() {
             verification.acked.clone()
         } else {
             ids_union(&verification.acked, &ledger.unknown)

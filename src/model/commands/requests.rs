@@ -63,8 +63,8 @@ fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationRes
 /// Whether the command is deferred until one that is in progress has ended. Faults never wait: `drive/halts.rs` keeps
 /// an earlier command from undoing those. `id` is the command's own, if it has been deferred before.
 fn must_wait_for_earlier(model: Model, id: Option<OpId>, command: &Command) -> bool {
-    // An election may wait indefinitely, and Patroni orders its own changes.
-    if !model.shared.rules.keeps_command_order() || model.waiting_election().is_some() || model.patroni.is_some() {
+    // An election may wait indefinitely.
+    if !model.shared.rules.keeps_command_order() || model.waiting_election().is_some() {
         return false;
     }
     // Repointing or removing a slow standby is how a user ends a shutdown that is waiting for it.
@@ -75,19 +75,23 @@ fn must_wait_for_earlier(model: Model, id: Option<OpId>, command: &Command) -> b
         return false;
     }
 
+    let must_follow = |earlier: &Command| match model.patroni {
+        // Patroni orders its own changes, but each `sync` waits until it sees its own rule.
+        Some(_) => model.shared.rules.orders_rules_under_patroni() && sets_rule(command) && sets_rule(earlier),
+        None => depends_on(command, earlier),
+    };
     model.shared.ops.iter().any(|(other_id, other)| {
         let is_earlier = other.group == model.number && id.is_none_or(|id| *other_id < id);
-        is_earlier
-            && other
-                .command
-                .as_ref()
-                .is_some_and(|earlier| depends_on(command, earlier))
+        is_earlier && other.command.as_ref().is_some_and(must_follow)
     })
+}
+
+fn sets_rule(command: &Command) -> bool {
+    matches!(command, Command::Rule(RuleCommand::Sync(_)))
 }
 
 /// Whether running both commands at once could lose the effect of either.
 fn depends_on(later: &Command, earlier: &Command) -> bool {
-    let sets_rule = |command: &Command| matches!(command, Command::Rule(RuleCommand::Sync(_)));
     let facts = earlier.facts();
     let is_handover = facts.primary_effect == PrimaryEffect::Changes;
 

@@ -50,6 +50,9 @@ impl CommandHandler for RuleCommand {
                 model.rule_before_promotion = None;
             }
         }
+        if *self == Self::Cancel && may_have_released_other_sessions(model.view(), ended.outcome) {
+            model.ledger.acked_wal.record_cancelled_wait();
+        }
         Vec::new()
     }
 
@@ -83,6 +86,14 @@ impl CommandHandler for RuleCommand {
             Self::Sync(_) | Self::Cancel | Self::Terminate => Sentences::default(),
         }
     }
+}
+
+/// Whether `cancel` may have released a commit on the primary that isn't in the ledger.
+fn may_have_released_other_sessions(model: Model, outcome: &OpOutput) -> bool {
+    let has_released = matches!(outcome, OpOutput::Sessions(1..));
+    let waiting = model.commits_awaiting_standby();
+    let has_others = waiting.iter().any(|commit| commit.writer_client().is_none()) || model.may_have_other_writers();
+    has_released && has_others && model.write_target_name() == model.primary.as_ref()
 }
 
 /// Warns of each name in the rule that is no standby's. PostgreSQL accepts such names, and says nothing.

@@ -28,7 +28,7 @@ impl CommandHandler for WorkloadCommand {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         let old_write_target = model.write_target_name().cloned();
         let plan = &mut model.group.writer.plan;
         match self {
@@ -46,6 +46,7 @@ impl CommandHandler for WorkloadCommand {
                 return Ok(Started::Immediate(describe_command(model.view(), self), Vec::new()));
             }
             Self::Write(n) => {
+                model.writer.is_burst_from_lesson = origin == CommandOrigin::Script;
                 return Ok(Started::Immediate(
                     describe_command(model.view(), self),
                     vec![Effect::Burst(*n)],

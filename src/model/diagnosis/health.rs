@@ -154,7 +154,7 @@ impl<'a> Model<'a> {
 
     /// Whether the header needs a badge for a finding. It shows the others as a fault, as an alert about two primaries or
     /// the leader key, or as a command in progress; or nothing is broken.
-    pub(crate) fn needs_badge(self, finding: &Finding) -> bool {
+    pub fn needs_badge(self, finding: &Finding) -> bool {
         const SHOWN_OTHERWISE: [Symptom; 6] = [
             Symptom::Empty,
             Symptom::Starting,

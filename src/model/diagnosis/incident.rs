@@ -145,6 +145,17 @@ impl IncidentLog {
         is_last.then(|| format!("RTO {} = {text}", format_micros(outage.to.us_since(outage.from))))
     }
 
+    /// Whether writes have failed, and none has been acknowledged for a while.
+    pub(crate) fn are_clients_failing(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.state() == LaneState::Failing)
+    }
+
+    /// The length of the first outage that ended at this moment or later, in microseconds.
+    pub(crate) fn outage_us_ending_after(&self, at: Stamp) -> Option<u64> {
+        let outage = self.outages.iter().find(|outage| outage.to >= at)?;
+        Some(outage.to.us_since(outage.from))
+    }
+
     /// The longest time without an acknowledged write since the cluster was built, in milliseconds. Commits that only
     /// waited for a standby don't count, unless they still wait.
     pub(crate) fn longest_outage_ms(&self) -> u64 {
@@ -305,7 +316,7 @@ impl IncidentLog {
             LaneState::Failing
         } else if !is_quiet {
             return;
-        } else if has_clients && !writer.pulse.waiting.is_empty() && model.has_blocked_commits() {
+        } else if has_clients && !writer.pulse.waiting.is_empty() && are_commits_blocked(model) {
             LaneState::Blocked
         } else if !are_active {
             if has_clients {
@@ -522,6 +533,14 @@ impl IncidentLog {
         };
         self.incidents.truncate(first);
         self.incidents.push(whole);
+    }
+}
+
+fn are_commits_blocked(model: Model) -> bool {
+    if model.shared.rules.tolerates_slow_commits() {
+        model.has_blocked_commits()
+    } else {
+        model.has_long_waits()
     }
 }
 

@@ -132,6 +132,7 @@ impl Story {
         let waiting = waiting.into_iter().collect();
         let interval_us = 250_000;
         let pulse = WriterPulse {
+            burst: None,
             interval_us,
             commits,
             p50_us,

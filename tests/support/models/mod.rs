@@ -257,11 +257,13 @@ fn set_silent_since(standby: &mut Sample, since_us: i64) {
     standby.receiver.as_mut().unwrap().last_msg_age_us = Some(since_us);
 }
 
-/// Adds an entry about the command before the text's colon. Without a command there, it is about a link.
+/// Adds an entry about the command before the text's colon. Without a command there, it is about the platform if it is
+/// bad, and else about a link.
 pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps: &[&str]) {
     let kind = match text.split(':').next().unwrap().parse() {
         Ok(command) if tone == Tone::Plain => EntryKind::Command(command),
         Ok(command) => EntryKind::CommandDone(command),
+        Err(_) if tone == Tone::Bad => EntryKind::Platform,
         Err(_) => EntryKind::LinkState("s1".parse().unwrap()),
     };
     log_kind(model, when, who, kind, tone, text, steps);
@@ -330,6 +332,7 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
                 (true, true) => ((stop - ago) * 1e6) as u64,
                 (true, false) => 0,
             },
+            largest_lag: lags[1].bytes,
             lags: lags.to_vec(),
             stale: None,
         });
@@ -360,6 +363,7 @@ pub fn loaded() -> Lab {
         waiting: Vec::new(),
         connected: 8,
         last_error: None,
+        burst: None,
     };
     fill_ledger(&mut model, ACKED, 0, 8);
     history(&mut model, 0.0, false);

@@ -1,7 +1,10 @@
 //! Static properties of each command, independent of the cluster's state. Each family declares them in its own file.
 
 use crate::NodeName;
-use crate::cluster::command::{Command, LabCommand, ShellCommand, SubscriptionCommand};
+use crate::cluster::command::{
+    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RuleCommand, ShellCommand, SubscriptionCommand,
+    WorkloadCommand,
+};
 
 /// What a command does to the processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,6 +177,32 @@ impl Command {
             Self::Lab(LabCommand::Sql(_))
                 | Self::Shell(ShellCommand::Run { .. })
                 | Self::Subscriptions(SubscriptionCommand::Ddl(_))
+        )
+    }
+}
+
+impl Command {
+    /// Whether it is `write`.
+    pub fn is_burst(&self) -> bool {
+        matches!(self.split_group().1, Self::Workload(WorkloadCommand::Write(_)))
+    }
+
+    /// Whether its whole result is a state that the screen draws: the rule, a node's state or role, a link's faults, or
+    /// the watched rows. Any other command has a result that must be read.
+    pub fn only_sets_drawn_state(&self) -> bool {
+        matches!(
+            self.split_group().1,
+            Self::Rule(RuleCommand::Sync(_))
+                | Self::Node(NodeCommand::PowerAction(..) | NodeCommand::PauseReplay(_) | NodeCommand::ResumeReplay(_))
+                | Self::Handover(
+                    HandoverCommand::Promote(_)
+                        | HandoverCommand::Switchover(_)
+                        | HandoverCommand::Failover { .. }
+                        | HandoverCommand::Fence(_)
+                )
+                | Self::Patroni(PatroniCommand::SkipLease)
+                | Self::Link(_)
+                | Self::Watch(_)
         )
     }
 }

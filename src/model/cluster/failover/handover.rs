@@ -95,6 +95,9 @@ pub struct Handover {
     /// The old primary's `synchronous_standby_names`, once the new one has been promoted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub old_rule: String,
+    /// The end of the elected standby's WAL, where its timeline is going to begin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elected_at_lsn: Option<Lsn>,
     /// The unlogged tables, which are empty on the new primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlogged_tables: Vec<String>,

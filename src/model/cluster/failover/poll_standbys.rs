@@ -508,6 +508,7 @@ fn report_election(
     model.add_entry(JournalEntry::new(EntryKind::Elected, tone, text).with_steps(steps));
     if let Some(handover) = model.handover_mut(id) {
         handover.earlier_rule_risk = earlier_rule_risk;
+        handover.elected_at_lsn = winner.map(|winner| winner.wal);
     }
 }
 

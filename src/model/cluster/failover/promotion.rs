@@ -3,6 +3,7 @@
 
 use crate::cluster::failover::handover::{Handover, Timeline};
 use crate::cluster::failover::late_standbys;
+use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
@@ -161,7 +162,15 @@ pub(crate) fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
 pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     model.sampled_rule = None;
     model.remember_rule_before_promotion();
+    let mut acked_wal = model.ledger.acked_wal.clone();
     carry_over_guarantees(model, name, loss_risk);
+    if model.ledger.guaranteed.is_empty() {
+        acked_wal.end_guarantees();
+    }
+    model.primary_change = Some(PrimaryChange {
+        at: model.shared.now,
+        acked_wal,
+    });
 
     let previous_target = model.write_target_name().cloned();
     model.primary = Some(name.clone());

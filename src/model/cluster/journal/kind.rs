@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::NodeName;
 use crate::cluster::command::Command;
 use crate::cluster::symptom::Symptom;
+use crate::cluster::work::burst::Burst;
 use crate::vocabulary::error_report::ErrorReport;
 
 /// The subject of an entry. Where a state begins and ends, both entries have the same kind, and the tone of the second
@@ -118,6 +119,8 @@ pub enum EntryKind {
     // The clients.
     WriterTarget,
     ClientLimit,
+    /// All writes of a `write` have their results.
+    BurstFinished(Burst),
     Trace,
     ExamGraded,
 }

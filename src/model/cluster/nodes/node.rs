@@ -12,7 +12,7 @@ use crate::cluster::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sampl
 use crate::cluster::nodes::setup::{SampledSubscription, Setup, Source};
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::standby_settings::Shortfall;
-use crate::cluster::symptom::OngoingSymptom;
+use crate::cluster::symptom::{OngoingSymptom, Symptom};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::{Group, Lsn, NodeName, OpId, Stamp};
 
@@ -235,6 +235,12 @@ impl Node {
     /// Whether it answers as a primary now.
     pub fn accepts_writes(&self) -> bool {
         self.is_responding() && self.is_primary_now()
+    }
+
+    /// Since when it has had this symptom, if it has it.
+    pub fn has_symptom_since(&self, symptom: Symptom) -> Option<Stamp> {
+        let ongoing = self.symptoms.iter().filter(|ongoing| ongoing.symptom == symptom);
+        ongoing.map(|ongoing| ongoing.since).min()
     }
 
     /// Whether it is configured to follow this node.

@@ -194,7 +194,7 @@ pub(super) fn record_reading(lab: &mut Lab, mut names: [&GroupName; 2]) {
     let deliveries = [a.delivery_to(b), b.delivery_to(a)].into_iter().flatten();
     let complete_until = deliveries.map(|delivery| delivery.passed.at).min();
 
-    let has_hidden_rows = a.has_blocked_commits() || b.has_blocked_commits();
+    let has_hidden_rows = a.has_long_waits() || b.has_long_waits();
 
     let shared = &mut lab.shared;
     let missing = [on_a.rows, on_b.rows];

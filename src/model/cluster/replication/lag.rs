@@ -7,6 +7,27 @@ use crate::{Lsn, Model, Node};
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
 
+/// How far the slowest standby or subscriber is behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LargestLag {
+    /// No server follows the primary.
+    NoFollower,
+    Unknown,
+    Bytes(u64),
+    /// In a group without standbys: the age of the newest change on the slowest subscriber, in microseconds.
+    Micros(u64),
+}
+
+impl LargestLag {
+    /// Its bytes or microseconds.
+    pub fn amount(self) -> Option<u64> {
+        match self {
+            Self::Bytes(amount) | Self::Micros(amount) => Some(amount),
+            Self::NoFollower | Self::Unknown => None,
+        }
+    }
+}
+
 impl StandbyStatus {
     /// The position up to which it has the WAL on disk, replayed or not.
     pub fn received(&self) -> Option<Lsn> {
@@ -27,6 +48,30 @@ impl Model<'_> {
             .filter(|n| n.upstream.is_some() && !n.is_primary())
             .map(|n| self.lag_of(n))
             .collect()
+    }
+
+    /// `standbys` are this group's [`Self::lags`].
+    pub fn largest_lag(self, standbys: &[StandbyStatus]) -> LargestLag {
+        if self.primary_node().is_none_or(|primary| !primary.is_responding()) {
+            return LargestLag::Unknown;
+        }
+
+        let mut lags: Vec<Option<u64>> = standbys.iter().map(|status| status.behind).collect();
+        let mut with_unit: fn(u64) -> LargestLag = LargestLag::Bytes;
+        if lags.is_empty() {
+            let subscriptions = self.shared.drawn_subscriptions();
+            let outgoing = subscriptions.filter(|status| Some(&status.from) == self.group_name.as_ref());
+            lags = outgoing.map(|status| status.age_us).collect();
+            with_unit = LargestLag::Micros;
+        } else {
+            lags.extend(self.subscriber_lags());
+        }
+
+        match lags.iter().max() {
+            None => LargestLag::NoFollower,
+            Some(Some(largest)) if !lags.contains(&None) => with_unit(*largest),
+            Some(_) => LargestLag::Unknown,
+        }
     }
 
     /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second

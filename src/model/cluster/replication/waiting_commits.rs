@@ -10,9 +10,8 @@ use crate::cluster::replication::sync_rule::{CandidateState, SyncCandidate, Sync
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::{Group, Model, ModelMut, Node, NodeName};
 
-/// Every synchronous commit waits for a moment. One is shown if it has waited for longer than this, or if a fault holds
-/// it.
-const BLOCKED_AFTER_US: u64 = 500_000;
+/// Every synchronous commit waits for a moment. A wait is long if it exceeds this, or if a fault holds the commit.
+const LONG_WAIT_US: u64 = 500_000;
 
 /// The standbys that must confirm a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +36,7 @@ impl RequiredStandbys {
     }
 
     /// Whether this standby's confirmation is needed, or may be.
-    pub(crate) fn includes_standby(&self, standby: &str) -> bool {
+    pub fn includes_standby(&self, standby: &str) -> bool {
         let any = self.any.iter().flat_map(|(_, names)| names);
         self.each.iter().chain(any).any(|n| n.eq_ignore_ascii_case(standby))
     }
@@ -76,6 +75,13 @@ pub struct BlockedCommit {
     pub seq: Option<u64>,
     /// Its statement, if the server lists it.
     pub query: String,
+}
+
+impl WaitingCommit {
+    /// The number of the lab's client whose commit this is; None for anyone else's.
+    pub(crate) fn writer_client(&self) -> Option<&str> {
+        self.application.strip_prefix("replab writer ")
+    }
 }
 
 impl Group {
@@ -149,23 +155,64 @@ impl Model<'_> {
         RequiredStandbys::new(names(awaited), missing, names(others), blocked)
     }
 
+    /// The commits with a long wait, the longest first, unless they are only slow. Over a slow link, a commit waits for
+    /// long too, but not much longer than the round trip takes, or than the previous commits did.
+    pub fn blocked_commits(self) -> Vec<BlockedCommit> {
+        if !self.has_long_waits() {
+            return Vec::new();
+        }
+
+        let waits = self.long_waits();
+        let usual_us = self.last_median_us().unwrap_or(0).max(self.slow_round_trip_us());
+        let is_overdue = waits.first().is_some_and(|oldest| oldest.age_us / 2 >= usual_us);
+        if is_overdue || self.required_standbys().blocked {
+            waits
+        } else {
+            Vec::new()
+        }
+    }
+
+    pub fn has_blocked_commits(self) -> bool {
+        !self.blocked_commits().is_empty()
+    }
+
+    /// The longest that slow links may delay a commit, in microseconds: the client's, and that of a required standby.
+    fn slow_round_trip_us(self) -> u64 {
+        let Some(server) = self.write_target_name() else {
+            return 0;
+        };
+
+        let server = LinkEnd::from(server.clone());
+        let round_trip_us = |other: LinkEnd| -> u64 {
+            let directions = self.shared.links.faults_in_both_directions(&server, &other);
+            let delays = directions.iter().filter_map(|faults| faults.slow);
+            delays.map(|slow| slow.delay_us + slow.jitter_us).sum()
+        };
+
+        let required = self.required_standbys();
+        let is_required = |node: &&Node| required.includes_standby(node.application_name());
+        let standbys = self.nodes.iter().filter(is_required);
+        let slowest = standbys.map(|node| round_trip_us(node.name.clone().into())).max();
+        round_trip_us(LinkEnd::Client) + slowest.unwrap_or(0)
+    }
+
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server
     /// lists, and those that the writer has no answer to. Whether a wait is long goes by its last known age: what has
     /// become of the commit since isn't known.
-    pub fn blocked_commits(self) -> Vec<BlockedCommit> {
+    fn long_waits(self) -> Vec<BlockedCommit> {
         let Some(server) = self.write_target_node() else {
             return Vec::new();
         };
 
         let held = self.required_standbys().blocked || !server.is_responding();
         // The round trips to the standbys and to the client take time, too.
-        let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
+        let long_us = LONG_WAIT_US + self.shared.regions.longest_round_trip_us(&server.name);
         let since_us = server.sampled_at.map_or(0, |seen| self.shared.now.us_since(seen));
 
         // Each commit comes with whether it is shown.
         let mut all: Vec<(BlockedCommit, bool)> = Vec::new();
         for commit in commits_still_waiting(server) {
-            let who = match commit.application.strip_prefix("replab writer ") {
+            let who = match commit.writer_client() {
                 Some(n) => format!("client {n}"),
                 None => format!("pid {}", commit.pid),
             };
@@ -209,15 +256,15 @@ impl Model<'_> {
         waits
     }
 
-    /// Whether [`Self::blocked_commits`] finds any, at less cost for callers that ask often.
-    pub fn has_blocked_commits(self) -> bool {
+    /// Whether [`Self::long_waits`] finds any, at less cost for callers that ask often.
+    pub(crate) fn has_long_waits(self) -> bool {
         let Some(server) = self.write_target_node() else {
             return false;
         };
 
         let listed = commits_still_waiting(server);
         let flights = &self.writer.pulse.waiting;
-        let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
+        let long_us = LONG_WAIT_US + self.shared.regions.longest_round_trip_us(&server.name);
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))

@@ -8,6 +8,7 @@ use crate::cluster::archive::Archive;
 use crate::cluster::command::Command;
 use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::{Handover, Timeline};
+use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::failover::{downtime, lineage};
 use crate::cluster::fault_log::FaultSpan;
 use crate::cluster::network::links::{self, LinkEnd};
@@ -72,6 +73,9 @@ pub struct Group {
     pub detector: Detector,
     /// Failovers and switchovers, oldest first.
     pub handovers: Vec<Handover>,
+    /// The last change of the primary since the cluster was built.
+    #[serde(default)]
+    pub primary_change: Option<PrimaryChange>,
     /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.
     pub late_standbys: BTreeMap<NodeName, NodeName>,
     /// The cluster's timelines, as far as the lab saw them begin.

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::Lsn;
+use crate::cluster::work::loss_estimate::MissingWrites;
 
 /// Beyond this many spans (two minutes of samples) the oldest are merged.
 const MAX_SPANS: usize = 480;
@@ -46,6 +47,12 @@ pub struct AckedWal {
     local_uncounted_end: Lsn,
     /// The same for the commits that the present rule doesn't guarantee at the server's default level.
     unguaranteed_end: Lsn,
+    /// Whether a wait of such a commit was cancelled since the last sample.
+    has_cancelled_wait: bool,
+    /// Whether the rule guaranteed the writes of this group's clients at the last sample.
+    is_synchronous: bool,
+    /// About how many of their writes were only in the WAL buffers then.
+    unflushed: u64,
 }
 
 /// What is known of the commits between two samples of the primary.
@@ -53,6 +60,10 @@ pub struct AckedWal {
 pub(crate) struct CommitsSinceSample {
     /// How many writes of this group's clients are guaranteed.
     pub guaranteed: u64,
+    /// Whether the rule guarantees their writes, even if there were none.
+    pub are_guaranteed: bool,
+    /// About how many of their acknowledged writes are only in the WAL buffers, and so beyond the sampled position.
+    pub unflushed: u64,
     /// Whether other sessions may have committed.
     pub has_other_sessions: bool,
     /// Whether those waited for a standby, unless they chose a weaker level.
@@ -84,6 +95,12 @@ impl AckedWal {
             span.guaranteed = 0;
         }
         self.unguaranteed_end = self.uncounted_end;
+        self.is_synchronous = false;
+    }
+
+    /// Records that someone else's commit was acknowledged without a standby, because its wait was cancelled.
+    pub(crate) fn record_cancelled_wait(&mut self) {
+        self.has_cancelled_wait = true;
     }
 
     /// Records a sample of the primary, whose WAL ends at `end`. Every standby and subscriber has the WAL up to
@@ -93,6 +110,8 @@ impl AckedWal {
         let own = std::mem::take(&mut self.writes_since_sample);
         let incoming = std::mem::take(&mut self.incoming_since_sample);
         self.start.get_or_insert(end);
+        self.is_synchronous = commits.are_guaranteed && commits.subscriptions_wait;
+        self.unflushed = commits.unflushed;
         self.record_uncounted_commits(end, commits);
         if own + incoming > 0 {
             let guaranteed_incoming = if commits.subscriptions_wait { incoming } else { 0 };
@@ -130,6 +149,40 @@ impl AckedWal {
         }
         if (commits.has_other_sessions && !commits.sessions_wait) || (has_incoming && !commits.subscriptions_wait) {
             self.unguaranteed_end = end;
+        }
+        if std::mem::take(&mut self.has_cancelled_wait) {
+            self.uncounted_end = end;
+            self.unguaranteed_end = end;
+        }
+    }
+
+    /// About how many acknowledged writes were only in the WAL buffers at the last sample.
+    pub(crate) fn unflushed_writes(&self) -> u64 {
+        self.unflushed
+    }
+
+    pub(crate) fn unguaranteed_writes_since_sample(&self) -> u64 {
+        if self.is_synchronous {
+            0
+        } else {
+            self.writes_since_sample
+        }
+    }
+
+    /// What a new primary lacks whose timeline began at `fork`. It has the writes that are still marked as guaranteed.
+    pub(crate) fn missing_after_fork(&self, fork: Lsn) -> MissingWrites {
+        let bytes = self.end.map_or(0, |end| end.bytes_ahead_of(fork));
+        let unsampled = if bytes > 0 {
+            self.unguaranteed_writes_since_sample()
+        } else {
+            0
+        };
+        MissingWrites {
+            writes: self.writes_after(fork, true) + unsampled + self.unflushed,
+            bytes,
+            may_be_more: bytes > 0 && (!self.covers(fork) || self.has_uncounted_writes_after(fork, true)),
+            is_synchronous: self.is_synchronous,
+            has_other_writers: self.has_local_uncounted_writes_after(fork),
         }
     }
 

@@ -207,7 +207,7 @@ pub(crate) fn record_sample(model: &mut ModelMut, previous_at: Stamp) {
     // A lesson has measurements of its own.
     let is_comparable = view.shared.script.is_none() && !has_other_command_since(view, previous_at);
     if is_comparable && let Some(setup) = Setup::of(view) {
-        let sample = if view.are_commits_blocked() {
+        let sample = if view.has_blocked_commits() {
             Some(Latency::Blocked)
         } else if view.shared.is_overloaded {
             None
@@ -250,7 +250,7 @@ fn has_other_command_since(model: Model, since: Stamp) -> bool {
 impl Model<'_> {
     /// How long the commits of the lab's clients are taking; None if none has returned lately, and none is blocked.
     pub fn commit_latency(self) -> Option<Latency> {
-        if self.are_commits_blocked() {
+        if self.has_blocked_commits() {
             return Some(Latency::Blocked);
         }
         if self.write_target_node().is_none_or(Node::is_down) {
@@ -266,15 +266,8 @@ impl Model<'_> {
         medians.get(medians.len() / 2).copied().map(Latency::Micros)
     }
 
-    /// Over a very slow link, commits wait for a long time too, but no longer than the previous ones did.
-    pub(super) fn are_commits_blocked(self) -> bool {
-        let Some(oldest_us) = self.blocked_commits().iter().map(|commit| commit.age_us).max() else {
-            return false;
-        };
-        self.required_standbys().blocked || self.last_median_us().is_none_or(|us| oldest_us / 2 > us)
-    }
-
-    fn last_median_us(self) -> Option<u64> {
+    /// The median latency in the last report that had a commit, in microseconds.
+    pub(crate) fn last_median_us(self) -> Option<u64> {
         self.history.recent_points().rev().find_map(|point| point.p50_us)
     }
 }

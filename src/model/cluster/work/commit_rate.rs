@@ -14,7 +14,7 @@ impl Model<'_> {
     /// Commits per second of this group's clients, over about the last two seconds.
     pub fn commit_rate(self) -> f64 {
         let writer = &self.writer;
-        let has_stopped = writer.pulse.commits == 0 && (writer.plan.paused || self.are_commits_blocked());
+        let has_stopped = writer.pulse.commits == 0 && (writer.plan.paused || self.has_blocked_commits());
         if has_stopped || self.shared.now.ms_since(writer.pulse_at) > QUIET_MS {
             return 0.0;
         }

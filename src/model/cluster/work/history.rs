@@ -53,6 +53,8 @@ pub struct ChartPoint {
     pub oldest_us: u64,
     /// One for each standby, in the order of the nodes.
     pub lags: Vec<StandbyLag>,
+    /// The amount of the [`LargestLag`](crate::cluster::replication::lag::LargestLag).
+    pub largest_lag: Option<u64>,
     /// Percentage of stale reads, if clients read.
     pub stale: Option<f64>,
 }
@@ -66,6 +68,7 @@ impl ChartPoint {
         self.p50_us = self.p50_us.max(other.p50_us);
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
+        self.largest_lag = self.largest_lag.max(other.largest_lag);
         self.stale = [self.stale, other.stale].into_iter().flatten().reduce(f64::max);
 
         for lag in &other.lags {
@@ -148,6 +151,7 @@ mod tests {
                 bytes: Some(lag),
                 us: None,
             }],
+            largest_lag: Some(lag),
             stale: None,
         }
     }

@@ -4,10 +4,15 @@ use crate::cluster::failover::promotion::describe_split_brain;
 use crate::cluster::messages::{Effect, WriterPulse};
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::work::acked_wal::CommitsSinceSample;
+use crate::cluster::work::burst;
 use crate::cluster::work::history::{ChartPoint, StandbyLag};
 use crate::cluster::work::ledger::{Ack, IdRange};
 use crate::vocabulary::terms::CommitLevel;
 use crate::{Lsn, Model, ModelMut, Node};
+
+const HEARTBEAT_INTERVAL_S: f64 = 0.1;
+/// PostgreSQL's default for `wal_writer_delay`.
+const WAL_WRITER_DELAY_S: f64 = 0.2;
 
 /// Adds writes to the ledger, before they are sent.
 pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
@@ -52,17 +57,22 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
     } else {
         0.0
     };
-    let lags = model.view().lags().into_iter().map(StandbyLag::from).collect();
+    let standbys = model.view().lags();
+    let largest_lag = model.view().largest_lag(&standbys).amount();
     model.group.history.push(ChartPoint {
         at: model.shared.now,
         commits_per_s,
         p50_us: pulse.p50_us,
         p99_us: pulse.p99_us,
         oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
-        lags,
+        lags: standbys.into_iter().map(StandbyLag::from).collect(),
+        largest_lag,
         stale: model.group.readers.current_stale_percent(),
     });
 
+    if let Some(progress) = pulse.burst {
+        burst::record_progress(model, progress);
+    }
     model.group.writer.record_failure(model.shared.now, &pulse);
     let previous_at = model.writer.pulse_at;
     model.writer.pulse_at = model.shared.now;
@@ -103,6 +113,8 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
         } else {
             0
         },
+        are_guaranteed,
+        unflushed: unflushed_writes(model.view()),
         has_other_sessions: model.view().may_have_other_writers(),
         sessions_wait: is_rule_in_force && default_level.is_ok_and(CommitLevel::waits_for_standbys),
         subscriptions_wait: is_rule_in_force && !model.view().has_asynchronous_subscription(),
@@ -118,6 +130,20 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
     }
 
     model.sampled_rule = is_rule_reliable.then_some(rule);
+}
+
+/// About how many acknowledged writes are only in the primary's WAL buffers. With `synchronous_commit = off`, a commit
+/// stays there until the WAL writer or the heartbeat flushes it, which takes half of their interval on average.
+fn unflushed_writes(model: Model) -> u64 {
+    if model.writer.plan.level != CommitLevel::Off {
+        return 0;
+    }
+    let interval_s = if model.heartbeat {
+        HEARTBEAT_INTERVAL_S
+    } else {
+        WAL_WRITER_DELAY_S
+    };
+    (model.commit_rate() * interval_s / 2.0).ceil() as u64
 }
 
 /// Records that the writes acknowledged since the primary's last sample are in its WAL before `end`.

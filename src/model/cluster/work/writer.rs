@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::Rate;
 use crate::cluster::messages::{WriterPlan, WriterPulse};
 use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::work::burst::Burst;
 use crate::cluster::work::client_log::ClientLog;
 use crate::{NodeName, Stamp};
 
@@ -48,6 +49,12 @@ pub struct Writer {
     pub failure: Option<WriteFailure>,
     /// What one of the clients sent, and the answers.
     pub log: ClientLog,
+    /// The progress of a `write`, from its first result until its last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_burst: Option<Burst>,
+    /// Whether the last `write` was a step of the lesson.
+    #[serde(default)]
+    pub is_burst_from_lesson: bool,
 }
 
 /// Errors that the clients get, with no commit in between.

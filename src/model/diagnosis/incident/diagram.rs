@@ -452,6 +452,23 @@ impl Bar {
         }
     }
 
+    /// Like [`Self::label`], but a node or the clients only get a word for their state.
+    pub fn brief_label(&self, max_width: usize) -> Option<String> {
+        let word = match (self.span.state, self.span.detail) {
+            (LaneState::Primary, SpanDetail::Fork { .. }) if !self.is_clipped => "promoted",
+            (LaneState::Primary, _) => "primary",
+            (LaneState::Standby, SpanDetail::None) => "standby",
+            (LaneState::SlowLink, _) => "slow link",
+            (LaneState::CutOff, _) => "cut off",
+            (LaneState::Disconnected, _) => "disconnected",
+            (LaneState::Acknowledged, _) => "acknowledged",
+            (LaneState::Blocked, _) => "blocked",
+            (LaneState::Failing, _) => "failing",
+            _ => return self.label(max_width),
+        };
+        self.label(max_width.min(word.len()))
+    }
+
     /// All labels that describe it, the longest first.
     fn labels(&self) -> Vec<String> {
         let LaneSpan {

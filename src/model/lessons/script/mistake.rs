@@ -86,7 +86,7 @@ impl Mistake {
 
         let waiting = model.commits_awaiting_standby().len() as u64;
         let are = singular_or_plural(waiting, "is", "are");
-        let is_blocked = model.has_blocked_commits() && model.primary_node().is_some_and(Node::is_responding);
+        let is_blocked = model.has_long_waits() && model.primary_node().is_some_and(Node::is_responding);
         is_blocked.then(|| format!("{} {are} waiting for a standby.", count_with_noun(waiting, "commit")))
     }
 }

@@ -1,0 +1,284 @@
+//! What matters most in a lab right now. The state line and the large text show it.
+//!
+//! It is derived from the model whenever it is needed, so it can't outlive its truth. Only two situations are about the
+//! past: a failover's result, and lost writes. They last until the next action, which is any command that a read-only
+//! lab would refuse.
+//!
+//! # Example
+//!
+//! Under `FIRST 1 (s1, s2)`, `freeze s1` is a `Fault` until a commit waits for s1, and then the lab is `Blocked`. After
+//! `thaw s1` it is `Ok`, after `kill p` it has `NoPrimary`, and after `failover` it has `FailedOver`. That p is still
+//! down becomes a `Fault` with the next action.
+
+use crate::cluster::failover::primary_change::PrimaryChange;
+use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
+use crate::cluster::symptom::Badge;
+use crate::cluster::work::loss_estimate::LossEstimate;
+use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
+
+/// For this long after a promotion, clients that fail are still on their way to the new primary.
+const RECONNECT_MS: u64 = 5_000;
+
+/// The variants are in the order of their importance.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Situation {
+    /// The container engine hasn't answered since then, so everything else may be out of date.
+    Stale(Stamp),
+    Resetting,
+    /// These servers all accept writes, the lab's primary first.
+    SplitBrain(Vec<NodeName>),
+    /// No server accepts the clients' writes. This one should, if any.
+    NoPrimary(Option<NodeName>),
+    Blocked {
+        commits: u64,
+        /// How long the oldest has waited, in microseconds.
+        longest_us: u64,
+    },
+    /// There is a primary, but the clients only get errors.
+    WritesFail,
+    /// Acknowledged writes are missing on the primary, perhaps after this failover.
+    LostWrites(Option<Failover>, Loss),
+    /// No acknowledged write is known to be missing after this failover.
+    FailedOver(Failover, Loss),
+    /// The clients can write, but something is wrong. The list is never empty.
+    Fault(Vec<Trouble>),
+    Ok,
+}
+
+/// A finished failover or switchover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failover {
+    pub primary: NodeName,
+    pub is_switchover: bool,
+    /// For how many microseconds nobody could write. None until a write succeeds, and if the clients were paused.
+    pub outage_us: Option<u64>,
+}
+
+/// The acknowledged writes that the primary lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// `verify` has counted this many.
+    Counted(u64),
+    Estimated(LossEstimate),
+}
+
+impl Loss {
+    /// Whether any write is known or estimated to be missing.
+    pub fn is_loss(self) -> bool {
+        match self {
+            Self::Counted(lost) => lost > 0,
+            Self::Estimated(estimate) => estimate.is_loss(),
+        }
+    }
+}
+
+/// Something that is wrong.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// The writer is paused, because the disk has only so many free bytes.
+    LowDisk(u64),
+    Fault(Fault),
+    /// The holder of Patroni's leader key isn't renewing it.
+    LeaseNotRenewed(NodeName),
+    NoLeader,
+    Finding(Badge),
+}
+
+/// What a situation means for the clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// They can't write, or their writes are lost.
+    Suffering,
+    AtRisk,
+    /// Something has happened, but it does them no harm now.
+    Notice,
+    Fine,
+}
+
+impl Situation {
+    /// 0 for the most important.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Stale(_) => 0,
+            Self::Resetting => 1,
+            Self::SplitBrain(_) => 2,
+            Self::NoPrimary(_) => 3,
+            Self::Blocked { .. } => 4,
+            Self::WritesFail => 5,
+            Self::LostWrites(..) => 6,
+            Self::FailedOver(..) => 7,
+            Self::Fault(_) => 8,
+            Self::Ok => 9,
+        }
+    }
+
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::SplitBrain(_)
+            | Self::NoPrimary(_)
+            | Self::Blocked { .. }
+            | Self::WritesFail
+            | Self::LostWrites(..) => Severity::Suffering,
+            Self::Stale(_) | Self::Fault(_) => Severity::AtRisk,
+            Self::Resetting | Self::FailedOver(..) => Severity::Notice,
+            Self::Ok => Severity::Fine,
+        }
+    }
+}
+
+impl Lab {
+    /// The most important situation of all groups, and its group. Among equals, the one numbered `preferred` wins.
+    pub fn situation(&self, preferred: usize) -> (Model<'_>, Situation) {
+        let first = self.group_at(preferred);
+        let mut worst = (first, first.situation());
+        for model in self.iter().filter(|model| model.number != first.number) {
+            // Every group's troubles include those of the others.
+            if let Some(situation) = model.situation_of_clients()
+                && situation.rank() < worst.1.rank()
+            {
+                worst = (model, situation);
+            }
+        }
+        worst
+    }
+}
+
+impl Model<'_> {
+    /// The situation of this group.
+    pub fn situation(self) -> Situation {
+        if let Some((since, _)) = self.shared.engine_down {
+            return Situation::Stale(since);
+        }
+        if self.shared.is_resetting() {
+            return Situation::Resetting;
+        }
+        if let Some(situation) = self.situation_of_clients() {
+            return situation;
+        }
+
+        let troubles = self.troubles();
+        if troubles.is_empty() {
+            Situation::Ok
+        } else {
+            Situation::Fault(troubles)
+        }
+    }
+
+    /// None if the clients can write, and nothing has happened to their writes.
+    fn situation_of_clients(self) -> Option<Situation> {
+        if let Some(primaries) = self.split_brain_primaries() {
+            return Some(Situation::SplitBrain(primaries.into_iter().cloned().collect()));
+        }
+        if self.lacks_primary() {
+            return Some(Situation::NoPrimary(self.primary.clone()));
+        }
+
+        let blocked = self.blocked_commits();
+        if let Some(oldest) = blocked.first() {
+            return Some(Situation::Blocked {
+                commits: blocked.len() as u64,
+                longest_us: oldest.age_us,
+            });
+        }
+        if self.are_writes_failing() && !self.are_clients_moving() {
+            return Some(Situation::WritesFail);
+        }
+        self.recent_result()
+    }
+
+    /// Whether neither the primary nor the server that the clients write to accepts writes.
+    fn lacks_primary(self) -> bool {
+        let is_out = |node: &Node| {
+            let is_starting = !node.is_responding() && node.sampled_at < Some(node.state_since);
+            // A server may refuse the lab's connections, and still serve the clients.
+            let is_silent = node.reported.unreachable && self.writer.pulse.commits == 0;
+            node.is_down() || node.is_frozen() || is_starting || is_silent
+        };
+        self.primary_node().is_none_or(is_out) && self.write_target_node().is_none_or(is_out)
+    }
+
+    /// Whether the clients want to write, and get nothing but errors.
+    pub fn are_writes_failing(self) -> bool {
+        let plan = &self.writer.plan;
+        let are_active = plan.clients > 0 && !plan.paused && !plan.held && self.writer.away.is_none();
+        // At a low rate, most reports have no commit, even if only one of the clients fails.
+        are_active && self.writer.failure.is_some() && self.incidents.are_clients_failing()
+    }
+
+    /// Whether the clients haven't reached a server yet that was promoted a moment ago.
+    fn are_clients_moving(self) -> bool {
+        let is_recent = |at: Stamp| self.shared.now.ms_since(at) < RECONNECT_MS;
+        self.last_promotion().is_some_and(|change| is_recent(change.at))
+    }
+
+    /// The failover or the loss that no action has followed, unless a task hides what has happened.
+    fn recent_result(self) -> Option<Situation> {
+        if self.shared.hides_faults() {
+            return None;
+        }
+
+        let promotion = self.last_promotion().filter(|change| !self.has_action_since(change.at));
+        let failover = promotion.zip(self.primary.clone()).map(|(change, primary)| Failover {
+            primary,
+            is_switchover: self.is_switchover(change),
+            outage_us: self.incidents.outage_us_ending_after(change.at),
+        });
+
+        let loss = self.recent_loss(promotion)?;
+        if loss.is_loss() {
+            Some(Situation::LostWrites(failover, loss))
+        } else {
+            Some(Situation::FailedOver(failover?, loss))
+        }
+    }
+
+    /// The count of a `verify` that no action has followed, or else the estimate for this promotion.
+    fn recent_loss(self, promotion: Option<&PrimaryChange>) -> Option<Loss> {
+        let verification = self.current_verification();
+        let counted = verification.filter(|verification| !self.has_action_since(verification.asked));
+        let counted = counted.map(|verification| verification.lost);
+
+        // A lesson may ask what was lost, so it gets no estimates.
+        if self.shared.script.is_some() {
+            return Some(counted.map_or(Loss::Estimated(LossEstimate::Unknown), Loss::Counted));
+        }
+        Some(
+            match (counted, promotion.and_then(|change| self.uncounted_loss_by(change))) {
+                (Some(0), Some(bytes)) => Loss::Estimated(LossEstimate::Wal(bytes)),
+                (Some(lost), _) => Loss::Counted(lost),
+                (None, _) => Loss::Estimated(self.estimate_loss_by(promotion?)),
+            },
+        )
+    }
+
+    fn has_action_since(self, since: Stamp) -> bool {
+        let is_action = |entry: &JournalEntry| {
+            let EntryKind::Command(command) = &entry.kind else {
+                return false;
+            };
+            entry.actor != Actor::Lab && !command.facts().read_only
+        };
+        let entries = self.shared.journal.entries().rev();
+        entries.take_while(|entry| entry.at > since).any(is_action)
+    }
+
+    /// What is wrong in the whole lab: faults before the findings that they don't explain. A task may hide the faults.
+    pub fn troubles(self) -> Vec<Trouble> {
+        let mut troubles = Vec::new();
+        if self.shared.disk_low {
+            troubles.extend(self.shared.disk_free.map(Trouble::LowDisk));
+        }
+        if !self.shared.hides_faults() {
+            troubles.extend(self.lab_faults().into_iter().map(Trouble::Fault));
+        }
+        if let Some(patroni) = &self.patroni {
+            if let Some(lease) = patroni.expiring_lease() {
+                troubles.push(Trouble::LeaseNotRenewed(lease.holder.clone()));
+            } else if patroni.current_keys().is_some_and(|keys| keys.lease.is_none()) {
+                troubles.push(Trouble::NoLeader);
+            }
+        }
+        troubles.extend(self.badges().into_iter().map(Trouble::Finding));
+        troubles
+    }
+}
