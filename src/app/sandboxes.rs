@@ -4,10 +4,9 @@ use clap::{Args as _, Command, FromArgMatches as _};
 use color_eyre::eyre::Result;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::HighlightTarget;
+use replab_ui::View;
 use replab_ui::start_menu::{MenuEntry, MenuTarget};
 use replab_ui::suggestions::{Suggestion, Suggestions};
-use replab_ui::{Panel, View};
 use serde::Deserialize;
 
 use crate::app::sandbox_topology;
@@ -23,7 +22,6 @@ struct Sandbox {
     command: String,
     title: String,
     summary: String,
-    panel: HighlightTarget,
     closing: String,
     #[serde(default)]
     closing_needs: Vec<String>,
@@ -95,7 +93,7 @@ pub(super) fn entries() -> Result<Vec<MenuEntry>> {
     Ok(entries)
 }
 
-/// Gives the view the panel and the suggestions of the sandbox with this cluster, whatever its settings, if there is one.
+/// Gives the view the suggestions of the sandbox with this cluster, whatever its settings, if there is one.
 pub fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
     for sandbox in all()? {
         let with_same_settings = Topology {
@@ -103,7 +101,6 @@ pub fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
             ..sandbox.topology()?
         };
         if with_same_settings == *cluster {
-            view.opening_panel = Panel::for_highlight(&sandbox.panel);
             view.suggestions = Some(sandbox.into_suggestions()?);
             break;
         }
@@ -123,7 +120,7 @@ mod tests {
 
             let suggestions = view.suggestions.unwrap();
             assert_eq!(suggestions.closing_text, sandbox.closing);
-            assert!((3..=5).contains(&suggestions.list.len()) && view.opening_panel.is_some());
+            assert!((3..=5).contains(&suggestions.list.len()));
         }
 
         let mut view = View::default();

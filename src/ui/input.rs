@@ -21,13 +21,25 @@ pub(crate) mod stray_typing;
 
 /// A key that is pressed again within this time was probably meant only once.
 const DOUBLE_PRESS_MS: u64 = 500;
+/// Many people follow a `y` with Enter, within this time.
+const ENTER_AFTER_ANSWER_MS: u64 = 5_000;
 
 impl View {
     /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate;
     /// commands are refused.
     pub fn handle_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
-        if input == KeyInput::Key(Key::Enter) && self.is_stray_enter(lab) {
-            return None;
+        if let KeyInput::Key(key) = input {
+            if self.is_stray_enter(lab, key) {
+                return None;
+            }
+            let takes_text = self
+                .windows
+                .last_mut()
+                .is_some_and(|window| window.input_line().is_some());
+            if !takes_text && let Some(hint) = key.layout_hint() {
+                self.show_toast(Tone::Warn, hint);
+                return None;
+            }
         }
         if let KeyInput::Key(key) = input
             && let Some(first) = self.first_letter_of_word(lab.group_at(self.group), key)
@@ -41,14 +53,23 @@ impl View {
         self.dispatch_input(lab, input)
     }
 
-    /// Whether this Enter was still meant for the menu or a window that the previous one has closed.
-    fn is_stray_enter(&mut self, lab: &Lab) -> bool {
+    /// Whether this key is an Enter that was still meant for the menu, or for the window that the previous key has closed.
+    fn is_stray_enter(&mut self, lab: &Lab, key: Key) -> bool {
+        let meant_for_window_until = self.stray_enter_until_ms.take();
         if !self.windows.is_empty() {
-            self.window_enter_at_ms = self.key_pressed_at_ms;
+            let is_answer = matches!(key, Key::Char(_)) && self.top_window::<ConfirmWindow>().is_some();
+            let grace_ms = match key {
+                Key::Enter => DOUBLE_PRESS_MS,
+                _ if is_answer => ENTER_AFTER_ANSWER_MS,
+                _ => 0,
+            };
+            self.stray_enter_until_ms = self.key_pressed_at_ms.map(|now| now + grace_ms);
             return false;
         }
-        let times = self.window_enter_at_ms.zip(self.key_pressed_at_ms);
-        lab.shared.stage == LabStage::Starting || times.is_some_and(|(first, second)| second < first + DOUBLE_PRESS_MS)
+
+        let times = self.key_pressed_at_ms.zip(meant_for_window_until);
+        let is_in_time = times.is_some_and(|(now, until)| now < until);
+        key == Key::Enter && (lab.shared.stage == LabStage::Starting || is_in_time)
     }
 
     fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
@@ -131,7 +152,7 @@ impl View {
     /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its pane as
     /// it was.
     fn focus_at(&mut self, lab: &Lab, x: u16, y: u16) -> Option<Pane> {
-        let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
+        let panes = layout::layout_at_last_size(lab, self).panes;
         let pane = panes.into_iter().find(|pane| pane.area.contains((x, y).into()))?;
         self.focus_on(pane.panel_at(x, y));
         Some(pane)
@@ -236,7 +257,7 @@ impl View {
 
         // The continue key turns the page first, where the text is longer than its panel.
         if binding.continues_lesson()
-            && let Some(line) = layout::next_lesson_page_start(model, self)
+            && let Some(line) = layout::next_lesson_page_start(lab, self)
         {
             self.scroll.insert(Panel::Lesson, line);
             return None;

@@ -124,15 +124,16 @@ fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
 fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
     // The cluster panel shows the whole lab, all other panels one group.
     let model = lab.group_at(view.group);
-    let screen = layout::divide_screen(buf.area, model, view);
+    let screen = layout::divide_screen(buf.area, lab, view);
     let (marked, unplaced) = highlight::highlighted_areas(&screen, lab, view);
     let mut cuts = Vec::new();
 
     header::draw_title_line(buf, screen.header, model, view);
-    if model.shared.stage == LabStage::Live {
-        header::draw_status(buf, &screen, model, view);
+    let status = (model.shared.stage == LabStage::Live).then(|| header::Status::new(&screen, lab, view));
+    if let Some(status) = &status {
+        status.render(buf, &screen, view);
         if view.large {
-            large_text::render(buf, screen.large, model, view);
+            large_text::render(buf, screen.large, lab, view);
         }
         for pane in &screen.panes {
             if let shortfall @ 1.. = draw_panel(buf, pane, lab, view) {
@@ -143,15 +144,12 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
             }
         }
 
-        summary::render(buf, screen.summary, model, view);
+        summary::render(buf, screen.summary, &status.situation, model, view);
         suggestions::render(buf, screen.suggestion, model, view);
         highlight::draw_highlights(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
-            plain::grey_out(
-                buf,
-                screen.summary.union(screen.body),
-                view.theme.dim.fg.unwrap_or(Color::Reset),
-            );
+            buf.set_style(screen.body, view.theme.base);
+            plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
         }
     } else {
         startup::render(buf, screen.body, model, view);
@@ -173,7 +171,9 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
         }
     }
 
-    header::draw_long_message(buf, &screen, model, view, &marked);
+    if let Some(status) = &status {
+        status.draw_whole_answer(buf, &screen, view, &marked);
+    }
     Omissions { cuts, unplaced }
 }
 

@@ -4,8 +4,6 @@ pub(crate) mod header;
 pub(crate) mod highlight;
 pub(crate) mod hints;
 pub(crate) mod layout;
-mod measured_effect;
-mod outlook;
 pub(crate) mod plain;
 pub(crate) mod startup;
 pub(crate) mod summary;

@@ -140,6 +140,8 @@ pub struct StartMenu {
     pub first_digit: Option<u32>,
     /// The query, while the user is searching.
     pub search: Option<InputLine>,
+    /// Why the last key did nothing, if it was a letter of another alphabet.
+    pub layout_hint: Option<String>,
 }
 
 impl StartMenu {

@@ -110,6 +110,7 @@ pub struct Theme {
     pub warn: Style,
     pub bad: Style,
     pub info: Style,
+    /// It is never amber, which means that clients are at risk.
     pub primary: Style,
     pub standby: Style,
     pub key: Style,
@@ -119,6 +120,7 @@ pub struct Theme {
     pub badge_bad: Style,
     pub badge_warn: Style,
     pub badge_good: Style,
+    pub badge_info: Style,
     /// The bar of a standby: replayed, flushed, written, sent, not sent.
     pub steps: [Style; 5],
 }
@@ -175,7 +177,7 @@ const DARK: Palette = Palette {
     warn: 0x00ff_bf5f,
     bad: 0x00ff_7866,
     info: 0x0086_c5ff,
-    primary: 0x00ff_d878,
+    primary: 0x00c9_b0ff,
     steps: [0x0052_d1ac, 0x003b_9cc9, 0x006f_7fd6, 0x008a_6fb0],
 };
 
@@ -191,7 +193,7 @@ const LIGHT: Palette = Palette {
     warn: 0x0096_5600,
     bad: 0x00b8_2a16,
     info: 0x000b_5cad,
-    primary: 0x007a_4f00,
+    primary: 0x005b_34b8,
     steps: [0x001b_9e7e, 0x0024_709c, 0x0066_74c9, 0x0075_5a9c],
 };
 
@@ -208,7 +210,7 @@ const CONTRAST: Palette = Palette {
     warn: 0x00ff_ff00,
     bad: 0x00ff_8a80,
     info: 0x0099_d6ff,
-    primary: 0x00ff_ff00,
+    primary: 0x00ff_ffff,
     steps: [0x0000_ff7f, 0x0000_ffff, 0x0099_b8ff, 0x00ff_a8ff],
 };
 
@@ -225,7 +227,7 @@ const COLOUR_BLIND: Palette = Palette {
     warn: 0x00f0_e442,
     bad: 0x00ff_8c3a,
     info: 0x00cc_a6c4,
-    primary: 0x00f0_e442,
+    primary: 0x00ff_ffff,
     steps: [0x0056_b4e9, 0x0000_9e73, 0x00f0_e442, 0x00cc_79a7],
 };
 
@@ -313,6 +315,7 @@ impl Palette {
             badge_bad: badge.bg(colour(self.bad)),
             badge_warn: badge.bg(colour(self.warn)),
             badge_good: badge.bg(colour(self.good)),
+            badge_info: badge.bg(colour(self.focus)),
             steps: [
                 foreground_style(self.steps[0]),
                 foreground_style(self.steps[1]),
@@ -340,7 +343,7 @@ const fn sixteen_colour_theme(named: &AnsiPalette) -> Theme {
         warn: Style::new().fg(named.amber),
         bad: Style::new().fg(Color::Red).bold(),
         info: Style::new().fg(named.blue),
-        primary: bold.fg(named.amber),
+        primary: bold,
         standby: bold.fg(named.blue),
         key: bold.fg(named.blue),
         selected: reverse,
@@ -349,6 +352,7 @@ const fn sixteen_colour_theme(named: &AnsiPalette) -> Theme {
         badge_bad: reverse.fg(Color::Red),
         badge_warn: reverse.fg(named.amber),
         badge_good: reverse.fg(named.good),
+        badge_info: reverse.fg(named.blue),
         steps: [
             Style::new().fg(named.steps[0]),
             Style::new().fg(named.steps[1]),
@@ -462,6 +466,7 @@ mod tests {
                 theme.badge_bad,
                 theme.badge_warn,
                 theme.badge_good,
+                theme.badge_info,
             ] {
                 let background = luminance(style.bg.or(theme.base.bg));
                 let text = luminance(style.fg);

@@ -99,6 +99,10 @@ impl Panel {
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
+        // A sandbox shows the timeline already, so Tab goes through the others, and ends there.
+        if model.shared.script.is_none() {
+            all.sort_by_key(|panel| *panel == Self::Timeline);
+        }
         all.into_iter().filter(|panel| panel.is_available(model)).collect()
     }
 
@@ -295,8 +299,6 @@ pub struct View {
     pub focus: Panel,
     /// Panels by when they were last in focus, newest first: a shared pane shows the first of its own.
     pub recent: Vec<Panel>,
-    /// The panel that a sandbox shows until the user has chosen another.
-    pub opening_panel: Option<Panel>,
     pub suggestions: Option<Suggestions>,
     /// Whether the user has moved on since the last trace.
     pub is_trace_dismissed: bool,
@@ -339,8 +341,8 @@ pub struct View {
     pub is_node_chosen: bool,
     /// When the key that is about to be handled was pressed, in milliseconds; None if it didn't come from the terminal.
     pub key_pressed_at_ms: Option<u64>,
-    /// When Enter was last pressed in a window, in milliseconds.
-    pub window_enter_at_ms: Option<u64>,
+    /// If the last key went to a window: until when an Enter is still meant for that window, in milliseconds.
+    pub stray_enter_until_ms: Option<u64>,
     /// The last key, if it may be the first letter of a word.
     pub last_letter: Option<PressedLetter>,
 }
@@ -430,7 +432,6 @@ impl View {
         self.group = other.group;
         self.node.clone_from(&other.node);
         self.recent.clone_from(&other.recent);
-        self.opening_panel = other.opening_panel;
         self.is_trace_dismissed = other.is_trace_dismissed;
 
         let is_chosen =

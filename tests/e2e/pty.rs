@@ -26,7 +26,7 @@ use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::images::no_builds;
 use crate::support::phrases::{self, fill};
-use crate::support::terminal::{Terminal, lsns, number_after};
+use crate::support::terminal::Terminal;
 
 const LARGE: (u16, u16) = (160, 45);
 
@@ -94,12 +94,12 @@ fn engine_disconnect_and_reconnect_are_shown() {
     leave(&env, &mut terminal);
 }
 
-fn highest_lsn(screen: &str) -> Option<u64> {
-    lsns(screen).into_iter().max()
-}
-
-fn acked(screen: &str) -> Option<u64> {
-    number_after(screen, "✔ acked")
+fn until_writing(terminal: &Terminal) {
+    terminal.until("a commit rate above zero", |screen| {
+        let numbers = screen.lines().find(|line| line.starts_with("  latency"))?;
+        let rate = numbers.split_whitespace().find(|word| word.ends_with("/s"))?;
+        (rate != "0/s").then_some(())
+    });
 }
 
 /// Leaves by the keys, and makes sure that nothing of the lab is left.
@@ -114,7 +114,7 @@ pub fn leave(env: &TestEnv, terminal: &mut Terminal) {
     env.assert_gone(&labs);
 }
 
-/// The sandbox from the first LSN to the end: a rule, a frozen standby, a failover.
+/// The sandbox from the first write to the end: a rule, a frozen standby, a failover.
 fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     let Some(env) = TestEnv::on(backend) else { return };
     play_until_failover(&env, sandbox(&env, size));
@@ -122,22 +122,17 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
 
 /// The same in a sandbox that is already open.
 pub fn play_until_failover(env: &TestEnv, mut terminal: Terminal) {
-    let first = terminal.until("an LSN", highest_lsn);
-    terminal.until("LSNs that move", |s| (highest_lsn(s)? > first).then_some(()));
+    until_writing(&terminal);
     terminal.command("sync first 1 (s1)");
     terminal.until_text("FIRST 1 (s1)");
     terminal.command("freeze s1");
 
     // On a busy machine commits wait for s1 before it is frozen, too.
     terminal.until_text(phrases::S1_FROZEN);
-    terminal.until("commits that wait for s1", |s| {
-        let names_s1 = s.contains("needs s1");
-        (number_after(s, "Commits waiting")? > 0 && names_s1).then_some(())
-    });
+    terminal.until_text(phrases::BLOCKED);
+    terminal.until_text("waiting for s1");
     terminal.command("thaw s1");
-    terminal.until("no commit that waits", |s| {
-        (!s.contains("… pending") && number_after(s, "Commits waiting").is_none()).then_some(())
-    });
+    terminal.until_text(phrases::ALL_IS_WELL);
     terminal.keys(":");
     terminal.until_text(phrases::EMPTY_PROMPT);
     terminal.keys("kill p");
@@ -147,8 +142,7 @@ pub fn play_until_failover(env: &TestEnv, mut terminal: Terminal) {
     terminal.until_no(phrases::PROMPT_KEYS);
     terminal.command("promote s1");
     terminal.until_text("◆ s1");
-    let before = terminal.until("the count", acked);
-    terminal.until("acknowledged writes on s1", |s| (acked(s)? > before + 20).then_some(()));
+    until_writing(&terminal);
     leave(env, &mut terminal);
 }
 
@@ -201,7 +195,7 @@ fn the_start_screen_opens_the_sandbox() {
     terminal.keys("\x1b[B");
     terminal.keys("\r");
     terminal.until_text(phrases::LIVE);
-    terminal.until_text("4 nodes");
+    terminal.until_text("3 standbys are streaming");
 
     // And back, and there again.
     terminal.keys("q");
@@ -252,9 +246,9 @@ fn sizes_windows_and_wrong_keys() {
     terminal.resize(1, 1);
     terminal.resize(80, 24);
     terminal.until_text(phrases::LIVE);
-    terminal.until_text(phrases::RULE_PANEL);
+    terminal.until_text("[Timeline]");
     terminal.resize(160, 45);
-    terminal.until_text("commit latency");
+    terminal.until_text("╭ Journal");
     terminal.keys("?");
     terminal.until_text("The selected node");
     terminal.keys("promote");
@@ -268,7 +262,7 @@ fn sizes_windows_and_wrong_keys() {
     });
     terminal.until_text("make this standby");
     terminal.keys("\x1b");
-    terminal.until_text(phrases::RULE_PANEL);
+    terminal.until_text("[Timeline]");
     terminal.keys("~");
     terminal.until_text("that key does nothing here");
     terminal.keys(":");
@@ -282,9 +276,9 @@ fn sizes_windows_and_wrong_keys() {
     terminal.keys("\t\t");
     terminal.until_text("▸Commits waiting");
     terminal.keys("+");
-    terminal.until_no("Replication from");
+    terminal.until_no(phrases::PRIMARY_BAR);
     terminal.keys("\x1b");
-    terminal.until_text("Replication from");
+    terminal.until_text(phrases::PRIMARY_BAR);
     terminal.keys("q");
     terminal.until_text(phrases::DESTROY_LAB);
     terminal.keys("\x1b");

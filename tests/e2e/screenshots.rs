@@ -11,11 +11,12 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
-const SIZE: (u16, u16) = (120, 36);
+const SIZE: (u16, u16) = (120, 30);
+const LESSON_SIZE: (u16, u16) = (120, 36);
 const COLOURS: [(&str, &str); 2] = [("COLORTERM", "truecolor"), ("TERM", "xterm-256color")];
-const RIGHT: &str = "\x1b[C";
-/// How long the animation shows each screen.
-const FRAME_S: u32 = 3;
+/// The animation has a picture of every other second, from this one on.
+const FRAME_S: u32 = 2;
+const FIRST_FRAME_S: u32 = 10;
 
 /// The screen once it is stable, because output arrives in chunks.
 fn stable_picture(terminal: &Terminal) -> Buffer {
@@ -43,32 +44,24 @@ fn write(svg: &str, name: &str) {
     std::fs::write(dir.join(name).with_extension("svg"), svg).unwrap();
 }
 
-/// The README's animation: a synchronous standby freezes, commits block, and the primary is killed and replaced.
+/// The README's animation, in real time: a synchronous standby freezes and blocks commits, and later replaces the
+/// primary without a loss.
 fn save_animation(mut lab: Terminal) {
-    let mut frames = Vec::new();
-    let mut take_frame = |lab: &Terminal, text: &str| {
-        lab.until_text(text);
-        frames.push(stable_picture(lab));
-    };
+    lab.until_text(phrases::LIVE);
+    lab.keys("X");
 
-    // By then, the lab has measured the latency.
-    take_frame(&lab, "live 00:06");
-    lab.keys("s");
-    lab.until_text("Synchronous rule");
-    lab.keys(RIGHT);
-    take_frame(&lab, "must confirm while it is connected");
-    lab.keys("\r");
-    take_frame(&lab, "Try 2/5");
-    lab.command("freeze s1");
-    take_frame(&lab, "Commits waiting: 4");
-    lab.command("thaw s1");
-    lab.until_text("Try 4/5");
-    lab.command("kill p");
-    take_frame(&lab, "Try 5/5");
-    lab.command("failover");
-    lab.until_text("s2 is streaming from s1");
-    lab.command("verify");
-    take_frame(&lab, "No guarantee");
+    // What is typed after each picture.
+    let story = ["S", ":freeze s1", "", ":thaw s1", "k", "", "O", "", "", ""];
+    let mut frames = Vec::new();
+    for (second, keys) in (FIRST_FRAME_S..).step_by(FRAME_S as usize).zip(story) {
+        lab.until_text(&format!("live 00:{second}"));
+        frames.push(stable_picture(&lab));
+        match keys.strip_prefix(':') {
+            Some(command) => lab.command(command),
+            None => lab.keys(keys),
+        }
+    }
+    lab.until_text("nothing was lost");
 
     write(&replab_ui::animated_svg(&frames, &theme(), FRAME_S), "sandbox");
 }
@@ -93,26 +86,30 @@ fn pictures_of_the_main_screens() {
     save_animation(start(&["up"]));
 
     let mut lab = start(&["up"]);
-    lab.until_text("streaming");
+    lab.until_text("live 00:08");
     lab.command("sync first 1 (s1, s2)");
+    lab.until_text("live 00:14");
     lab.command("freeze s1");
-    lab.until_text("Commits waiting: 4");
+    lab.until_text("BLOCKED for 5 s");
     save(&lab, "screen-lab");
     lab.command("thaw s1");
     lab.command("sync off");
+    lab.until_text("live 00:24");
     lab.command("cut p | s1 s2");
-    lab.until_text("silent");
+    lab.until_text("live 00:29");
     lab.command("kill p");
-    lab.command("promote s1");
-    lab.until_text("tl 2");
+    lab.until_text("live 00:32");
+    lab.command("failover");
+    lab.until_text("live 00:37");
     lab.command("verify");
-    lab.until_text("are not on s1");
+    lab.until_text("p may still have them");
+    save(&lab, "screen-failover");
     lab.keys("V");
     lab.until_text("still on this node");
     save(&lab, "screen-verdict");
     drop(lab);
 
-    let mut lesson = start(&["play", "08"]);
+    let mut lesson = Terminal::start_in(&env, &COLOURS, &["play", "08"], LESSON_SIZE);
     lesson.until_text(phrases::SPACE_CONTINUES);
     lesson.keys(" ");
     lesson.until_text(phrases::YOUR_TURN);
@@ -133,5 +130,6 @@ fn pictures_of_the_main_screens() {
     });
     mesh.command("conflict update-update a b");
     mesh.until_text("diverged");
+    mesh.until_no("diverged");
     save(&mesh, "screen-primaries");
 }

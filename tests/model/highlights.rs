@@ -95,24 +95,17 @@ fn a_long_refusal_covers_no_marked_part() {
 
 /// The last message has a row of its own, and says nothing that the row above or the panel below says.
 #[test]
-fn alerts_have_a_row_each() {
-    let second = |kind: &EntryKind, text: &str, at: &[&str]| {
-        let mut model = reads(models::frozen(), "Look.", at);
-        models::log_kind(&mut model, 192.0, Actor::Lab, kind.clone(), Tone::Plain, text, &[]);
+fn news_is_not_repeated_below_the_state_line() {
+    let is_shown = |kind: EntryKind| {
+        let mut model = reads(models::frozen(), "Look.", &[]);
+        models::log_kind(&mut model, 192.0, Actor::Lab, kind, Tone::Plain, "any words", &[]);
         let drawn = picture(&model, &view(), (80, 24));
-        drawn.lines().nth(2).unwrap().trim().to_owned()
+        drawn.lines().nth(2).unwrap().trim() == "any words"
     };
-    let link = EntryKind::LinkState("s1".parse().unwrap());
-    assert_eq!(second(&link, "s2 streams", &[]), "s2 streams");
-    assert_eq!(second(&link, "s1 is frozen", &[]), "", "the row above says so");
 
-    let blocked = EntryKind::BlockedCommits(8);
-    assert_eq!(second(&blocked, "any words", &[]), "any words");
-    assert_eq!(
-        second(&blocked, "any words", &["waiting"]),
-        "",
-        "the panel below says so"
-    );
+    assert!(is_shown(EntryKind::ClientLimit));
+    assert!(!is_shown(EntryKind::LinkState("s1".parse().unwrap())));
+    assert!(!is_shown(EntryKind::BlockedCommits(8)));
 }
 
 /// A table that continues says so, and what the text speaks of is among the rows shown.

@@ -35,6 +35,7 @@ mod regions;
 mod reworded;
 mod scenario;
 mod screens;
+mod situation;
 mod spoilers;
 mod tasks;
 mod teaching;

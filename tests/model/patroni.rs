@@ -9,16 +9,19 @@ use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_model::cluster::patroni::{
-    DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState,
+    DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState, SynchronousMode,
 };
+use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::check_admission;
 use replab_report::Report;
+use replab_ui::input::keys::{Intent, Key};
 use replab_ui::panels::shell::ShellScreen;
 use replab_ui::view::Panel;
 
+use crate::screens::press;
 use crate::support::journal::HasJournal as _;
-use crate::support::screen::{picture, view};
+use crate::support::screen::{at_panel, picture, view};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
 
 fn observe(lab: &mut Lab, observation: PatroniObservation) {
@@ -98,12 +101,42 @@ fn screen_counts_the_lease_down() {
 }
 
 #[test]
+fn the_rule_key_reaches_every_mode() {
+    for (synchronous_mode, count, next) in [
+        (SynchronousMode::Off, 1, "sync first 1 (s1, s2)"),
+        (SynchronousMode::On, 1, "sync first 2 (s1, s2)"),
+        (SynchronousMode::On, 2, "sync any 1 (s1, s2)"),
+        (SynchronousMode::Quorum, 1, "sync off"),
+    ] {
+        let mut lab = healthy_lab();
+        let config = &mut lab.model.groups[0].patroni.as_mut().unwrap().keys.config;
+        config.synchronous_mode = synchronous_mode;
+        config.synchronous_node_count = Some(count);
+        let intents = press(&mut view(), &lab.model, Key::Char('S'));
+        assert_eq!(intents, [Intent::Command(next.parse().unwrap())]);
+    }
+}
+
+#[test]
+fn two_rules_run_at_once_only_in_older_recordings() {
+    for (rules, running) in [(Rules::V5, 2), (Rules::default(), 1)] {
+        let mut lab = healthy_lab();
+        lab.model.shared.rules = rules;
+        lab.command("sync first 1 (s1, s2)");
+        lab.command("sync any 1 (s1, s2)");
+        assert_eq!(lab.model.shared.ops.values().filter(|op| !op.deferred).count(), running);
+    }
+}
+
+#[test]
 fn lease_is_unknown_without_a_quorum() {
     let mut lab = healthy_lab();
     end_service(&mut lab, Service::Etcd(1));
     end_service(&mut lab, Service::Etcd(2));
 
-    let screen = picture(&lab.model, &view(), (80, 24));
+    let header = picture(&lab.model, &view(), (80, 24));
+    assert!(header.lines().nth(2).unwrap().contains("no quorum"), "{header}");
+    let screen = picture(&lab.model, &at_panel(Panel::Patroni), (80, 24));
     assert!(
         screen.contains("lease ? unknown") && screen.contains("1 of 3: no quorum"),
         "{screen}"
@@ -143,7 +176,7 @@ fn long_refusal_is_shown_once() {
 
     let screen = picture(&lab.model, &view, (80, 24));
     assert_eq!(screen.matches("✖ Patroni chooses").count(), 1, "{screen}");
-    assert!(screen.contains("no faults"), "{screen}");
+    assert!(screen.contains("✔ OK"), "{screen}");
 }
 
 #[test]

@@ -237,23 +237,22 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
     use crate::support::models;
     let cluster = |model: &Lab, size: (u16, u16)| {
         let drawn = picture(model, &view(), size);
-        let width = usize::from(size.0) * if size.0 > 80 { 38 } else { 45 } / 100;
-        let lines = drawn.lines().skip(5).take_while(|line| !line.starts_with('╰'));
-        lines
-            .map(|line| line.chars().take(width).collect::<String>())
-            .collect::<Vec<_>>()
-            .join("\n")
+        let lines = drawn.lines().skip(3).take_while(|line| !line.contains("latency"));
+        lines.collect::<Vec<_>>().join("\n")
     };
 
+    // The word on the links, how many have it, and the top of their trunk.
     for size in [(80, 24), (160, 45)] {
-        for (model, word, count) in [
-            (models::live(2, ""), "sync", 0),
-            (models::loaded(), "sync", 1),
-            (models::frozen(), "sync", 1),
-            (models::live(3, "ANY 1 (s1, s2, s3)"), "quorum", 3),
+        for (model, word, count, corner) in [
+            (models::live(2, ""), " async ", 2, "─╮"),
+            (models::loaded(), " sync ", 1, "━┓"),
+            (models::frozen(), " sync ", 1, "━┓"),
+            (models::live(3, "ANY 1 (s1, s2, s3)"), " quorum ", 3, "═╗"),
         ] {
             let drawn = cluster(&model, size);
             assert_eq!(drawn.matches(word).count(), count, "{drawn}");
+            let top = drawn.lines().find(|line| line.contains('█')).unwrap();
+            assert!(top.ends_with(corner), "{drawn}");
         }
     }
 
@@ -261,7 +260,7 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
     cascade.groups[0].nodes.retain(|node| node.name.as_str() != "s4");
     for size in [(80, 24), (80, 30)] {
         let drawn = cluster(&cascade, size);
-        assert!(drawn.contains("┗▶│"), "{drawn}");
+        assert!(drawn.contains("from s2"), "{drawn}");
         assert_snapshot!(format!("cascade_{}x{}", size.0, size.1), drawn);
     }
 }

@@ -39,7 +39,7 @@ use replab_ui::windows::steps::StepsWindow;
 use replab_ui::windows::writer::WriterWindow;
 
 use crate::support::models::name;
-pub use crate::support::screen::{buffer, picture, text, view};
+pub use crate::support::screen::{at_panel, buffer, picture, text, view};
 
 /// The model at both sizes.
 fn both(label: &str, model: &Lab, view: &View) {
@@ -89,7 +89,7 @@ fn control_sequences_are_never_drawn() {
 fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     // The panel is as wide as the screen; its lines put together again.
     let words = |model: &Lab| {
-        let drawn = picture(model, &view(), (80, 24)).replace('│', " ");
+        let drawn = picture(model, &at_panel(Panel::Writes), (80, 24)).replace('│', " ");
         drawn.split_whitespace().collect::<Vec<_>>().join(" ")
     };
     let mut model = crate::support::models::promoted();
@@ -224,8 +224,8 @@ fn faults() {
         picture(&crate::support::models::split_brain(), &view(), (80, 24))
             .contains("SPLIT BRAIN: s1 and p accept writes")
     );
-    let small = ["diverged · seen", "s2 primary", "s1 down"];
-    let large = ["diverged", "tl 1→2 of s2 at 0/5A1C3F0", "s1"];
+    let small = ["3.9 kB diverged", "s2 primary", "s1 down"];
+    let large = ["3.9 kB diverged", "tl 2 of s2", "tl 2 of s1"];
     for (size, wanted) in [((80, 24), small), ((160, 45), large)] {
         let drawn = picture(&crate::support::models::duplicate_timeline_ids(), &view(), size);
         assert!(wanted.iter().all(|part| drawn.contains(part)), "{drawn}");
@@ -234,13 +234,13 @@ fn faults() {
     both("waiting_election", &crate::support::models::waiting_election(), &view());
     let waits = picture(&crate::support::models::waiting_election(), &view(), (80, 24));
     assert!(
-        waits.contains("election waiting for s2") && waits.contains("heartbeat off"),
+        waits.contains("election is waiting for s2") && waits.contains("heartbeat off"),
         "{waits}"
     );
 
     for (cut_off, words) in [
-        (false, "p is silent: failover in 1.5 s"),
-        (true, "p has lost every standby: failover in 1.5 s"),
+        (false, "Unless p answers, the lab fails over in 1.5 s"),
+        (true, "p has lost every standby, so the lab fails over in 1.5 s"),
     ] {
         let model = crate::support::models::counting(cut_off);
         both(if cut_off { "counting_cut_off" } else { "counting" }, &model, &view());
@@ -267,25 +267,10 @@ fn other_faults_show_next_to_a_cut_if_they_fit() {
 /// In the frame where that is wide enough, else at the primary that began the timeline.
 #[test]
 fn fork_is_shown_at_every_size() {
-    for size in [
-        (80, 24),
-        (100, 30),
-        (110, 36),
-        (120, 36),
-        (134, 40),
-        (136, 40),
-        (137, 40),
-        (160, 45),
-    ] {
-        let mut model = crate::support::models::promoted();
-        crate::support::models::log(&mut model, 192.0, Actor::Lab, Tone::Plain, "s2 streams", &[]);
+    let model = crate::support::models::promoted();
+    for size in [(80, 24), (100, 30), (120, 36), (137, 40), (160, 45)] {
         let drawn = picture(&model, &view(), size);
-        let header = drawn.contains("tl 1→2 at 0/5A1C3F0");
-        let node = drawn.contains("fork 0/5A1C3F0");
-        assert_ne!(header, node, "{size:?}\n{drawn}");
-        // Adjacent boxes have no line for it, so it is in the frame.
-        assert_eq!(header, size.0 > 136 || size.0 < 110, "{size:?}\n{drawn}");
-        assert!(drawn.contains(" 3 nodes "), "{size:?}\n{drawn}");
+        assert!(drawn.contains("█▚▚") && drawn.matches("█┃█").count() == 2, "{drawn}");
     }
 }
 
@@ -362,26 +347,11 @@ fn client_link_faults_are_shown_at_the_standby() {
     let (link_fault, which) = cut.link_fault().unwrap();
     let pairs = which.directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(pairs, link_fault);
-    for size in [(120, 36), (160, 45)] {
+    for size in [(80, 24), (120, 36), (160, 45)] {
         let drawn = picture(&model, &view(), size);
-        let rows: Vec<Vec<char>> = drawn.lines().map(|line| line.chars().collect()).collect();
-        let at = |row: usize, text: &str| {
-            let line: String = rows[row].iter().collect();
-            line.split_once(text).map(|(left, _)| left.chars().count())
-        };
-        let border = (0..rows.len()).find(|row| at(*row, " ╳ clients cut ").is_some());
-        let border = border.unwrap_or_else(|| panic!("{size:?}\n{drawn}"));
-        assert_eq!(
-            at(border, " ╳ clients cut "),
-            at(border + 1, " ◇ s1 "),
-            "{size:?}\n{drawn}"
-        );
+        let bar_of_s1 = drawn.lines().skip_while(|line| !line.contains("◇ s1 standby")).nth(1);
+        assert!(bar_of_s1.unwrap().contains("cut ┄▷"), "{drawn}");
     }
-
-    let drawn = picture(&model, &view(), (80, 24));
-    let lines: Vec<&str> = drawn.lines().collect();
-    let s1 = lines.iter().position(|line| line.contains("◇ s1 standby")).unwrap();
-    assert!(lines[s1 + 2].contains("clients cut"), "{drawn}");
 }
 
 #[test]

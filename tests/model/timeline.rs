@@ -2,7 +2,7 @@
 
 mod archive;
 mod properties;
-mod story;
+pub mod story;
 
 use insta::assert_snapshot;
 use replab_model::cluster::nodes::sample::NodeState;
@@ -19,12 +19,7 @@ use replab_ui::view::{Panel, Past, View};
 use story::{Story, failover, split_brain};
 
 use crate::screens::{picture, press, view};
-
-fn at_panel(panel: Panel) -> View {
-    let mut view = view();
-    view.focus_on(panel);
-    view
-}
+use crate::support::screen::at_panel;
 
 fn zoomed(lab: &Lab, panel: Panel, size: (u16, u16)) -> String {
     picture(

@@ -4,6 +4,7 @@
 #[path = "../support/model.rs"]
 mod support;
 
+mod glance;
 mod grading;
 mod output_files;
 mod page;

@@ -1,4 +1,4 @@
-//! Compares the four numbers above the sandbox with what a failover then does, counted with plain SQL.
+//! Compares the four numbers of the sandbox with what a failover then does, counted with plain SQL.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,6 +7,7 @@ use std::time::Instant;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::diagnosis::situation::Situation;
 use replab_model::{Model, POSTGRES};
 
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
@@ -88,15 +89,15 @@ impl Numbers {
     fn read(harness: &Harness) -> Self {
         let screen = picture(&harness.session.lab, &view(), (160, 45));
         let after = |label: &str| {
-            let line = screen.lines().find(|line| line.contains("largest lag")).unwrap();
+            let line = screen.lines().find(|line| line.contains("a failover would ")).unwrap();
             let (_, rest) = line.split_once(label).unwrap();
             rest.split("  ").next().unwrap().trim().to_owned()
         };
         Self {
-            latency: after("commit latency "),
+            latency: after("latency "),
             rate: after("commits "),
-            lag: after("largest lag "),
-            loss: after("failover now "),
+            lag: after("lag "),
+            loss: after("a failover would lose "),
         }
     }
 }
@@ -123,8 +124,8 @@ fn is_right(loss: &str, outcome: Outcome) -> bool {
     let Outcome { lost, own_lost, .. } = outcome;
     let is_close = |estimate: f64| (estimate - lost as f64).abs() <= outcome.tolerance + lost as f64 / 10.0;
     match loss {
-        "0 writes" => lost + own_lost == 0,
-        "none if synchronous" => lost == 0 && (own_lost == 0 || !outcome.is_synchronous),
+        "nothing" => lost + own_lost == 0,
+        "no synchronous commit" => lost == 0 && (own_lost == 0 || !outcome.is_synchronous),
         _ if loss.ends_with("of WAL") => is_close(0.0),
         _ if loss.starts_with('~') => is_close(number_in(loss)) && own_lost == 0,
         _ => is_close(number_in(loss)),
@@ -134,11 +135,11 @@ fn is_right(loss: &str, outcome: Outcome) -> bool {
 #[lab_test]
 fn wrong_predictions_are_noticed() {
     for (loss, lost, own_lost) in [
-        ("0 writes", 1, 0),
+        ("nothing", 1, 0),
         ("~0 writes", 0, 1),
         ("~80 writes", 160, 0),
         ("80+ writes", 10, 0),
-        ("none if synchronous", 0, 1),
+        ("no synchronous commit", 0, 1),
     ] {
         let outcome = Outcome {
             lost,
@@ -302,7 +303,7 @@ async fn run(situation: [&str; 5]) {
     println!("{numbers:?}\n{outcome:?}");
     assert!(is_right(&numbers.loss, outcome));
     if is_synchronous && groups == 1 {
-        assert!(["0 writes", "none if synchronous"].contains(&numbers.loss.as_str()));
+        assert!(["nothing", "no synchronous commit"].contains(&numbers.loss.as_str()));
     }
 
     let is_stuck = fault == "cut" || (fault == "paused" && level == "remote_apply");
@@ -313,5 +314,56 @@ async fn run(situation: [&str; 5]) {
     if ["cut", "paused"].contains(&fault) {
         assert!(number_in(&numbers.lag) > 0.0);
     }
+    harness.close().await;
+}
+
+async fn fail_over(harness: &mut Harness) -> String {
+    harness.command("kill p").await;
+    harness.command("failover").await;
+    harness.model().primary.as_ref().unwrap().to_string()
+}
+
+#[lab_test(short)]
+async fn a_cancelled_wait_does_not_look_free() {
+    let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
+        return;
+    };
+    set_up(&mut harness, "p", ["standbys", "first", "on", "cut", "outside"]).await;
+    let insert = harness.run("psql -d lab -c 'INSERT INTO replab.own VALUES (1)'");
+    let mut client = tokio::process::Command::from(insert).spawn().unwrap();
+    let is_blocked = |model: Model| matches!(model.situation(), Situation::Blocked { commits: 1, .. });
+    harness.until_true("the blocked commit", is_blocked).await;
+
+    harness.command("cancel").await;
+    assert!(harness.during(client.wait(), |_| ()).await.unwrap().success());
+    observe(&mut harness, 2).await;
+    let loss = Numbers::read(&harness).loss;
+    assert!(loss.ends_with("of WAL"), "{loss}");
+
+    let successor = fail_over(&mut harness).await;
+    assert_eq!(harness.psql(&successor, "SELECT count(*) FROM replab.own").await, "0");
+    let situation = harness.model().situation();
+    assert!(matches!(situation, Situation::LostWrites(Some(_), _)), "{situation:?}");
+    harness.close().await;
+}
+
+/// With `commit off`, a crash loses the commits of up to one interval of the heartbeat, which flushes the WAL.
+#[lab_test(short)]
+async fn commit_off_does_not_look_free() {
+    let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
+        return;
+    };
+    harness.command("commit off").await;
+    harness.command("rate 200").await;
+    observe(&mut harness, 4).await;
+    for _ in 0..5 {
+        observe(&mut harness, 1).await;
+        let loss = Numbers::read(&harness).loss;
+        assert!(number_in(&loss) >= 3.0, "{loss}");
+    }
+
+    fail_over(&mut harness).await;
+    let situation = harness.model().situation();
+    assert!(matches!(situation, Situation::LostWrites(Some(_), _)), "{situation:?}");
     harness.close().await;
 }

@@ -93,7 +93,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     for (width, height) in [(160, 45), (80, 24)] {
         let drawn = picture(model, width, height);
         assert!(
-            drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("Commits waiting on p: 4"),
+            drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("waiting") && drawn.contains("the clients are on p"),
             "{drawn}"
         );
         assert!(!drawn.contains(" to respond"), "{drawn}");

@@ -198,9 +198,6 @@ phrases! {
         WRONG_SHELL = "this is {}'s shell";
         FIX_OFFER_IN_SHELL = "After Ctrl-] or F12, Y shows a fix";
     }
-    "src/ui/panels/rule_text.rs" {
-        RULE_PANEL = "In words";
-    }
     "src/ui/panels/shell.rs" {
         SHELL_TITLE = "Shell on";
         LEAVE_SHELL = "Ctrl-] or F12 leaves";
@@ -209,14 +206,23 @@ phrases! {
         SPACE_CONTINUES_IN_SHELL = "Space continues";
         ANSWER_KEYS_IN_SHELL = "1-9 answer";
     }
+    "src/ui/panels/topology/wal_bars/server.rs" {
+        PRIMARY_BAR = "newest WAL";
+    }
     "src/ui/past.rs" {
         REPLAY_PLAYING = "▶ replay";
         REPLAY_PAUSED = "■ replay";
     }
     "src/ui/screen/header.rs" {
-        LIVE = "● live";
-        STALE = "What you see may be stale";
         PANELS_HIDDEN = "the panels are hidden";
+    }
+    "src/ui/screen/header/headline.rs" {
+        ALL_IS_WELL = "✔ OK";
+        BLOCKED = "■ BLOCKED";
+        STALE = "What you see may be stale";
+    }
+    "src/ui/screen/header/title.rs" {
+        LIVE = "● live";
     }
     "src/ui/start_menu/progress.rs" {
         LESSONS_PLAYED = "{} of {} played";
@@ -258,7 +264,7 @@ phrases! {
     "tests/model/screens/snapshots/model__screens__shell__lesson_80x24.snap" {
         FOCUSED_SHELL = "▸Shell on ";
     }
-    "tests/model/snapshots/model__masters__ring_80x24.snap" {
+    "tests/model/snapshots/model__patroni__patroni_160x45.snap" {
         NODES_UP = "nodes are up";
     }
     "tests/model/snapshots/model__readable__looks_60x20.snap" {
@@ -273,7 +279,7 @@ phrases! {
     "tests/model/snapshots/model__screens__lesson_over_80x24.snap" {
         FINISHED = "✔ Finished:";
     }
-    "tests/model/snapshots/model__screens__sql_80x24.snap" {
-        S1_FROZEN = "s1 is frozen";
+    "tests/model/snapshots/model__screens__frozen_80x24.snap" {
+        S1_FROZEN = "❄ s1 frozen";
     }
 }

@@ -7,11 +7,17 @@ use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
 use replab_model::Lab;
 use replab_model::lessons::script::{Script, StepKind, StepProgress, StepResult};
-use replab_ui::view::View;
+use replab_ui::view::{Panel, View};
 use replab_ui::{ColourMode, Shade};
 
 pub fn view() -> View {
     View::new(ColourMode::Full, Shade::Dark)
+}
+
+pub fn at_panel(panel: Panel) -> View {
+    let mut view = view();
+    view.focus_on(panel);
+    view
 }
 
 pub fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {

@@ -72,8 +72,10 @@ pub fn assert_no_silent_cut(lab: &Lab) {
             },
             size,
         );
+        // The state line has sentences of its own, which may begin like a message.
+        let screen = screen.splitn(3, '\n').last().unwrap();
         for text in &texts {
-            assert!(!is_cut_silently(&screen, text), "{text}\n{screen}");
+            assert!(!is_cut_silently(screen, text), "{text}\n{screen}");
         }
     }
 }

@@ -2,10 +2,10 @@
 //! docs/reference/keys.md and the dispatch of keys (`input`) all read this table.
 
 use actions::{
-    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
-    heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
-    open_history, promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page,
-    select_next_group, selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_freeze,
+    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, heal_all,
+    leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom, open_history,
+    promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page, select_next_group,
+    selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_freeze,
     toggle_mouse_capture, toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
@@ -37,6 +37,7 @@ pub mod binding;
 pub(crate) mod instructions;
 pub(crate) mod lesson_keys;
 pub(crate) mod next_steps;
+mod rule_cycle;
 
 use Key::Char as C;
 use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
@@ -127,7 +128,7 @@ pub const TABLE: &[KeyBinding] = &[
         Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))),
     )
     .help("show and filter the server log"),
-    Rule.new_binding(&[C('S')], "next sync", Action(cycle_sync_standby_rule))
+    Rule.new_binding(&[C('S')], "next sync", Action(rule_cycle::next_rule))
         .hint(6)
         .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
     Rule.new_binding(&[C('s')], "sync", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))

@@ -237,3 +237,14 @@ fn from_mouse_event(event: MouseEvent) -> Option<KeyInput> {
         _ => None,
     }
 }
+
+impl Key {
+    /// What to say if this is a letter of another alphabet, which none of replab's keys is.
+    pub(crate) fn layout_hint(self) -> Option<String> {
+        const LAST_LATIN_LETTER: char = '\u{24f}';
+
+        let Self::Char(letter) = self else { return None };
+        let is_foreign = letter.is_alphabetic() && letter > LAST_LATIN_LETTER;
+        is_foreign.then(|| format!("{letter} does nothing here: switch to a Latin keyboard layout"))
+    }
+}

@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::cluster::network::timeouts::TimeoutCountdown;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
 use replab_model::cluster::replication::waiting_commits::BlockedCommit;
@@ -239,24 +240,34 @@ fn explain_no_waiting_commits(model: Model) -> String {
     }
 }
 
-/// How long commits will wait, or until what.
-fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
-    let running_timeout = model
-        .sync_standby_countdown()
-        .and_then(|countdown| countdown.left_ms().map(|ms| (countdown, ms)));
-    let Some((countdown, left_ms)) = running_timeout else {
-        return blocked_reason(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
+/// How long blocked commits will wait, or until what. `with_setting` adds the name and value of a timeout.
+pub(crate) fn describe_outlook(model: Model, with_setting: bool) -> Option<String> {
+    let Some((countdown, _)) = running_timeout(model) else {
+        return blocked_reason(model);
     };
-
-    let wide = width >= 60;
-    let text = format!(
+    Some(format!(
         "{}, {}",
-        detection::describe_countdown(&countdown, wide),
+        detection::describe_countdown(&countdown, with_setting),
         describe_after_standby_drop(model, countdown.on.as_str())
-    );
+    ))
+}
+
+/// The timeout after which the primary gives up on a required standby, and the milliseconds that are left of it.
+fn running_timeout(model: Model) -> Option<(TimeoutCountdown, u64)> {
+    let countdown = model.sync_standby_countdown()?;
+    let left_ms = countdown.left_ms()?;
+    Some((countdown, left_ms))
+}
+
+/// [`describe_outlook`], with a bar for the timeout in a wide panel.
+fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+    let wide = width >= 60;
+    let Some(text) = describe_outlook(model, wide) else {
+        return Vec::new();
+    };
     let mut lines = prose::wrap(&text, theme.warn, usize::from(width));
 
-    if wide {
+    if wide && let Some((countdown, left_ms)) = running_timeout(model) {
         let full = usize::from(width.saturating_sub(2));
         let left = (full as u64 * left_ms.min(countdown.timeout_ms) / countdown.timeout_ms.max(1)) as usize;
         lines.push(Span::styled("━".repeat(left), theme.warn) + Span::styled("╌".repeat(full - left), theme.border));

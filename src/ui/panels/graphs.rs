@@ -59,7 +59,7 @@ pub(crate) fn lag_title(view: &View) -> &'static str {
 }
 
 pub(crate) fn show_lag_or_switch_unit(lab: &Lab, view: &mut View) {
-    let screen = layout::layout_at_last_size(lab.group_at(view.group), view);
+    let screen = layout::layout_at_last_size(lab, view);
     if screen.pane(Panel::Lag).is_some() {
         view.lag_as_time = !view.lag_as_time;
     } else {

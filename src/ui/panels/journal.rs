@@ -8,7 +8,6 @@ use replab_model::lessons::script::Script;
 use replab_model::vocabulary::steps::join_steps;
 
 use crate::panels::lesson::text::without_answer;
-use crate::panels::rule_text;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
@@ -60,14 +59,14 @@ fn visible_entries<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Visibl
     let end = journal.total_entries_written();
     let numbered = || (end - journal.entries().len()..end).zip(journal.entries());
 
-    let mut newest = entries_until_full(numbered().rev(), inner, model, view);
+    let mut newest = entries_until_full(numbered().rev(), inner, model);
     newest.reverse();
 
     if let Some(selected) = selected_entry_number(model, view)
         && let Some((first_shown, ..)) = newest.first()
         && selected < *first_shown
     {
-        return entries_until_full(numbered().skip_while(|(n, _)| *n < selected), inner, model, view);
+        return entries_until_full(numbered().skip_while(|(n, _)| *n < selected), inner, model);
     }
     newest
 }
@@ -77,10 +76,7 @@ fn entries_until_full<'a>(
     entries: impl Iterator<Item = (usize, &'a JournalEntry)>,
     inner: Rect,
     model: Model,
-    view: &View,
 ) -> Vec<VisibleEntry<'a>> {
-    // A sandbox that shows the journal without being asked also shows the rule in words.
-    let is_beside_rule = model.shared.script.is_none() && model.patroni.is_none() && view.focus != Panel::Journal;
     let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
     let mut fitting = Vec::new();
     let mut used = 0;
@@ -90,11 +86,7 @@ fn entries_until_full<'a>(
         }
 
         let (text_width, _) = text_and_steps_widths(entry, inner.width, model);
-        let mut text = without_answer(model, entry.sentences());
-        if is_beside_rule {
-            text = rule_text::without_repetition(text, entry, model);
-        }
-        let text = wrap_entry_text(&text, text_width);
+        let text = wrap_entry_text(&without_answer(model, entry.sentences()), text_width);
         used += text.len();
         if used > usize::from(inner.height) && !fitting.is_empty() {
             break;

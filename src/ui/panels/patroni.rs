@@ -17,7 +17,7 @@ use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, Cell, node_badge};
 
 /// The panel's lines with its frame: the lease, etcd, the table with its heading, and the modes.
-pub(crate) const NEEDED_HEIGHT: u16 = 9;
+const NEEDED_HEIGHT: u16 = 9;
 
 /// The table's columns: the node, its Patroni's belief, and its state by SQL.
 const NAME_WIDTH: u16 = 5;

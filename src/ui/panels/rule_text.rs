@@ -4,8 +4,6 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{EntryKind, JournalEntry};
 use replab_model::{Model, NodeName};
 
 use crate::panels::lesson::text::without_answer;
@@ -13,16 +11,6 @@ use crate::text::prose;
 use crate::view::{Panel, View};
 use crate::widgets;
 use crate::widgets::rows::Shortfall;
-
-/// The lines of the whole text and its frame, in a panel of this width.
-pub(crate) fn needed_height(width: u16, model: Model) -> u16 {
-    let lines = prose::wrap(
-        &model.describe_commit_wait().text,
-        Style::new(),
-        width.saturating_sub(4).into(),
-    );
-    lines.len() as u16 + 2
-}
 
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let title = model
@@ -60,16 +48,6 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
     };
     widgets::draw_text_or_offer(buf, inner, shown.collect(), offer);
     hidden
-}
-
-/// The text of a journal entry, without the sentences that this panel has right now.
-pub(crate) fn without_repetition(text: String, entry: &JournalEntry, model: Model) -> String {
-    match entry.kind {
-        EntryKind::RuleChanged(_) | EntryKind::CommandDone(Command::Rule(_)) => {
-            text.replace(&format!(" {}", model.describe_rule().text), "")
-        }
-        _ => text,
-    }
 }
 
 /// The server that the clients write to, if it must be named because there is another primary.

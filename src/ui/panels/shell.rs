@@ -224,14 +224,14 @@ impl View {
             return None;
         }
 
-        let screen = layout::layout_at_last_size(lab.group_at(self.group), self);
+        let screen = layout::layout_at_last_size(lab, self);
         Some((screen.pane(Panel::Shell)?.area.width, screen.terminal_rows))
     }
 
     /// Scrolls the lesson's text down by so many lines, or up.
     pub fn scroll_lesson(&mut self, lab: &Lab, lines: isize) {
         let model = lab.group_at(self.group);
-        let screen = layout::layout_at_last_size(model, self);
+        let screen = layout::layout_at_last_size(lab, self);
         let Some(pane) = screen.pane(Panel::Lesson) else {
             return;
         };
@@ -252,7 +252,7 @@ impl View {
             return false;
         };
 
-        let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
+        let panes = layout::layout_at_last_size(lab, self).panes;
         let under_mouse = panes.iter().find(|pane| pane.area.contains((column, row).into()));
         let lines = if is_up { -1 } else { 1 };
         match under_mouse.map(|pane| pane.panel) {

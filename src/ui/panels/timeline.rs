@@ -1,14 +1,15 @@
 //! The timeline of an incident: a lane for each node and one for the clients, brackets that measure losses and outages,
-//! and the time axis.
+//! and the time axis. A sandbox shows `rolling` instead, unless the panel is maximised.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::Model;
+use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::diagnosis::incident::archive::{self, ArchiveLanes};
 use replab_model::diagnosis::incident::diagram::{Bar, BracketKind, Diagram, LaneRow, PositionedBracket};
 use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState, SpanDetail};
+use replab_model::{Model, Stamp};
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::screen::plain;
@@ -18,6 +19,10 @@ use crate::view::{Panel, View};
 use crate::widgets::plot::{self, GUTTER, TICK_COLUMNS};
 use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 use crate::widgets::{self, draw_text_at};
+
+mod actions;
+mod rolling;
+mod sparklines;
 
 /// Rows for brackets: wanted, and at most.
 const BRACKET_ROWS: usize = 2;
@@ -40,27 +45,19 @@ pub(crate) fn needed_height(model: Model) -> u16 {
 }
 
 pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+    if model.shared.script.is_none() && !view.zoom {
+        rolling::render(buf, inner, model, view);
+        return 0;
+    }
+
     let theme = &view.theme;
     let now = model.shared.now;
     let frame = plot::frame_around(inner);
     let inner = draw_archive_reach(buf, inner, model, theme);
     let inner = draw_outage_phases(buf, inner, model, theme);
 
-    // In the past, the lanes continue to the latest moment, and a cursor marks the moment shown.
-    let later = view
-        .latest_incidents
-        .get(model.number)
-        .filter(|log| view.past.is_some() && log.now >= now);
-    let log = later.unwrap_or(&model.group.incidents);
-    let cursor = later.is_some().then_some(now);
-
-    let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
-    let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
-    let area = Rect {
-        x: inner.x + gutter,
-        width: inner.width.saturating_sub(gutter + 1),
-        ..inner
-    };
+    let (log, cursor) = log_and_cursor(model, view);
+    let area = plot_area(inner, log);
     if area.width < 2 || area.height < 2 {
         return 1;
     }
@@ -92,7 +89,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
     for (n, row) in rows.iter().enumerate() {
         let name = prose::clip(row.owner.name(), MAX_NAME_WIDTH);
         draw_text_at(buf, inner, inner.x + 1, lane_y(n), &name, theme.strong);
-        draw_lane(buf, row_at(lane_y(n)), &row.bars, theme);
+        draw_lane(buf, row_at(lane_y(n)), &row.bars, false, theme);
     }
 
     if spacing == 1 && view.glyphs == Glyphs::All {
@@ -126,6 +123,26 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
         widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
     }
     fitted.shortfall
+}
+
+/// In the past, the lanes continue to the latest moment, and a cursor marks the moment shown.
+fn log_and_cursor<'a>(model: Model<'a>, view: &'a View) -> (&'a IncidentLog, Option<Stamp>) {
+    let now = model.shared.now;
+    match view.latest_incidents.get(model.number) {
+        Some(later) if view.past.is_some() && later.now >= now => (later, Some(now)),
+        _ => (&model.group.incidents, None),
+    }
+}
+
+/// The area to the right of the lanes' names.
+fn plot_area(inner: Rect, log: &IncidentLog) -> Rect {
+    let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
+    let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
+    Rect {
+        x: inner.x + gutter,
+        width: inner.width.saturating_sub(gutter + 1),
+        ..inner
+    }
 }
 
 /// Writes how far the archive restores into the last line, if the lab has an archive. Returns the lines above.
@@ -228,7 +245,8 @@ fn state_appearance(state: LaneState, theme: &Theme) -> (char, char, Style) {
         LaneState::Down | LaneState::NoLeader | LaneState::NoQuorum => ('✖', '·', theme.bad),
         LaneState::Acknowledged => ('█', '█', theme.good),
         LaneState::Paused => ('·', '·', theme.dim),
-        LaneState::Blocked | LaneState::RunningOut => ('░', '░', theme.warn),
+        LaneState::Blocked => ('░', '░', theme.bad),
+        LaneState::RunningOut => ('░', '░', theme.warn),
         LaneState::Failing => ('×', '×', theme.bad),
         LaneState::Lost | LaneState::OneSided | LaneState::Missing => ('▓', '▓', theme.bad),
         LaneState::Backup => ('◆', ' ', theme.strong),
@@ -243,9 +261,22 @@ fn state_appearance(state: LaneState, theme: &Theme) -> (char, char, Style) {
     }
 }
 
-fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
+/// With `is_brief`, the labels name no other server, and no timeline.
+fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], is_brief: bool, theme: &Theme) {
+    let was_primary = bars.iter().any(|bar| bar.span.state == LaneState::Primary);
     for (n, bar) in bars.iter().enumerate() {
-        let (sign, fill, style) = state_appearance(bar.span.state, theme);
+        let (sign, fill, mut style) = state_appearance(bar.span.state, theme);
+        // A standby that is down only puts the clients at risk. If they suffer from it, their own lane is red.
+        if bar.span.state == LaneState::Down && !was_primary {
+            style = theme.warn;
+        }
+        let fitting_label = |width| {
+            if is_brief {
+                bar.brief_label(width)
+            } else {
+                bar.label(width)
+            }
+        };
         let x = row.x + bar.columns.start as u16;
         let width = bar.columns.len();
         let is_solid = matches!(fill, '█' | '▓');
@@ -276,14 +307,14 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
         } else {
             width
         };
-        let label_inside = bar.label(width_inside);
+        let label_inside = fitting_label(width_inside);
 
         // The last bar's label stands behind it if a longer one fits there.
         let is_last = n + 1 == bars.len();
         let width_behind = usize::from(row.width).saturating_sub(bar.columns.end + 1);
         if is_last
             && width_behind > width
-            && let Some(label) = bar.label(width_behind)
+            && let Some(label) = fitting_label(width_behind)
             && label_inside.as_ref().is_none_or(|inside| inside.len() < label.len())
         {
             draw_label(buf, row, x + width as u16 + 1, &label, style, theme);

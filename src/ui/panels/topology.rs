@@ -25,12 +25,16 @@ mod ring;
 mod side;
 mod strip;
 mod tree;
+pub(crate) mod wal_bars;
 
 pub(crate) use tree::upstream;
 
 pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     if area.height == 1 {
         return strip::render(buf, area, lab, view);
+    }
+    if has_wal_bars(lab) {
+        return wal_bars::render(buf, area, &NodeTree::of(lab.first_group()), view);
     }
 
     let inner = widgets::draw_panel_frame(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
@@ -71,7 +75,12 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
 }
 
-/// How the nodes of one group are drawn; boxes are in the order of the tree.
+/// Whether the lab is a sandbox with one group. A lesson's texts refer to boxes and arrows.
+fn has_wal_bars(lab: &Lab) -> bool {
+    lab.shared.script.is_none() && lab.group_count() == 1
+}
+
+/// How a lesson draws the nodes of one group; boxes are in the order of the tree.
 enum Drawing {
     Upright(Vec<Rect>),
     Side(Vec<Rect>),
@@ -116,6 +125,14 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
             .collect();
     }
 
+    if has_wal_bars(lab) {
+        let tree = NodeTree::of(lab.first_group());
+        let rows = wal_bars::layout(&tree, area, view).into_iter();
+        return rows
+            .map(|(branch, lines)| (0, &tree.node(branch).name, lines))
+            .collect();
+    }
+
     let inner = widgets::inside_border(area);
     let areas_in_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
         let found = if boxes.is_empty() {
@@ -145,6 +162,10 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(crate) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
+    if has_wal_bars(lab) {
+        return lab.groups[0].node_names().map(|name| (0, name)).collect();
+    }
+
     let mut nodes = Vec::new();
     for model in lab.iter() {
         for branch in NodeTree::of(model).branches {

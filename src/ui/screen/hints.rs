@@ -16,7 +16,28 @@ use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
 
-type Hint = [Span<'static>; 2];
+/// A key, and what the line says about it.
+struct Hint {
+    key: Key,
+    spans: [Span<'static>; 2],
+}
+
+impl Hint {
+    fn new(key: Key, label: &str, theme: &Theme) -> Self {
+        Self {
+            key,
+            spans: widgets::key_hint(key, label, theme),
+        }
+    }
+
+    /// A hint that the arrow keys lead to this key.
+    fn with_arrows(key: Key, label: &str, theme: &Theme) -> Self {
+        Self {
+            key,
+            spans: [Span::styled("↑↓", theme.key), span!(" {label}  ")],
+        }
+    }
+}
 
 /// The keys at the end of the line, which are shown however narrow it is.
 const LAST: [Key; 2] = [Key::Char(':'), Key::Char('q')];
@@ -27,22 +48,105 @@ const MAIN: [Key; 3] = [Key::Char('s'), Key::Char('1'), Key::Char('k')];
 const WHY: Key = Key::Char('Y');
 /// It is offered early after a promotion.
 const VERIFY: Key = Key::Char('v');
+const PROMOTE: Key = Key::Char('p');
 
 /// Draws the keys of `MAIN` and `LAST`, and as many others as fit. Until the lab is live, only quitting is offered.
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let is_live = model.shared.stage == LabStage::Live;
     let last_keys = if is_live { &LAST[..] } else { &LAST[1..] };
-    let last: Vec<Span> = hints_for(last_keys, model, view).flatten().collect();
+    let last: Vec<Span> = hints_for(last_keys, model, view).flat_map(|hint| hint.spans).collect();
 
     // The two blanks after the last key may be cut off.
     let available = (usize::from(area.width) + 2).saturating_sub(prose::width_of(&last));
-    let mut line = if is_live {
-        widgets::hint_line(live_hints(available, model, view), available)
-    } else {
-        widgets::hint_line(std::iter::empty(), available)
-    };
+    let hints = is_live.then(|| live_hints(available, model, view));
+    let mut line = widgets::hint_line(hints.into_iter().flatten().map(|hint| hint.spans), available);
     line.extend(last);
     widgets::line(buf, area, line);
+}
+
+/// The hints of a live lab for so many columns, the most important first.
+fn live_hints<'a>(available: usize, model: Model<'a>, view: &'a View) -> impl Iterator<Item = Hint> {
+    let steps = next_steps(model);
+    let mut hints = urgent_hints(&steps, model, view);
+    let main = main_hints(&steps, model, view);
+    while !hints.is_empty() && width_of(&hints) + width_of(&main) >= available {
+        hints.pop();
+    }
+    hints.extend(main);
+
+    let suggestions = steps.iter().filter(|step| !step.repairs);
+    hints.extend(suggestions.map(|step| step_hint(step, model, view)));
+
+    let mut left_out: Vec<Key> = hints.iter().map(|hint| hint.key).chain(LAST).collect();
+    left_out.extend(steps.iter().map(|step| step.key));
+    if selected_node_needs_repair(&steps, model, view) {
+        // A standby that has lost its primary must not become a second one.
+        left_out.push(PROMOTE);
+    }
+    hints.into_iter().chain(other_hints(&left_out, model, view))
+}
+
+fn width_of(hints: &[Hint]) -> usize {
+    hints.iter().map(|hint| prose::width_of(&hint.spans)).sum()
+}
+
+/// What leads on from here: out of the zoom, through the lesson, or back to a healthy cluster.
+fn urgent_hints(steps: &[NextStep], model: Model, view: &View) -> Vec<Hint> {
+    let theme = &view.theme;
+    let mut hints = Vec::new();
+    if view.hides_lesson(model) {
+        hints.push(Hint::new(Key::Esc, "back to the lesson", theme));
+    } else if view.zoom {
+        hints.push(Hint::new(Key::Esc, "back", theme));
+    }
+
+    if let Some(script) = &model.shared.script {
+        let keys = lesson_keys(script, model, view);
+        hints.extend(keys.iter().map(|(key, label)| Hint::new(*key, label, theme)));
+        return hints;
+    }
+
+    let repairs = steps.iter().filter(|step| step.repairs);
+    hints.extend(repairs.map(|step| step_hint(step, model, view)));
+    if is_promotion_unverified(model) {
+        hints.extend(hints_for(&[VERIFY], model, view));
+    }
+
+    let arrows_select = view.focus == Panel::Cluster && model.nodes.len() > 1;
+    if arrows_select && !steps.iter().any(|step| needs_selection(step, model, view)) {
+        hints.push(Hint::with_arrows(Key::Down, "node", theme));
+    }
+    hints
+}
+
+/// A sandbox's main actions, unless a next step has their key. They are shown however narrow the line is.
+fn main_hints(steps: &[NextStep], model: Model, view: &View) -> Vec<Hint> {
+    if model.shared.script.is_some() {
+        return Vec::new();
+    }
+
+    let mut keys = MAIN.to_vec();
+    keys.retain(|key| steps.iter().all(|step| step.key != *key));
+    if !model.troubles().is_empty() {
+        keys.push(WHY);
+    }
+    hints_for(&keys, model, view).collect()
+}
+
+/// The table's other keys, in their order. Each is built only when it is asked for, because checking whether a key is
+/// available takes time.
+fn other_hints<'a>(left_out: &[Key], model: Model<'a>, view: &'a View) -> impl Iterator<Item = Hint> + use<'a> {
+    let mut rows: Vec<(u8, &KeyBinding)> = Vec::new();
+    if model.shared.script.as_ref().is_none_or(allows_any_key) {
+        let listed = TABLE
+            .iter()
+            .filter(|row| !row.continues_lesson() && !left_out.contains(&row.keys[0]));
+        rows.extend(listed.map(|row| (row.hint_position(model, view), row)));
+    }
+    rows.retain(|(position, _)| *position > 0);
+    rows.sort_by_key(|(position, _)| *position);
+    rows.into_iter()
+        .filter_map(move |(_, row)| binding_hint(row, model, view))
 }
 
 /// The hints for those of these keys that are available.
@@ -51,95 +155,15 @@ fn hints_for(keys: &[Key], model: Model, view: &View) -> impl Iterator<Item = Hi
     rows.filter_map(move |row| binding_hint(row, model, view))
 }
 
-/// The hints of a live lab for so many columns, the most important first. Those from the table are built only when they
-/// are asked for, because checking whether a key is available takes time.
-fn live_hints(available: usize, model: Model, view: &View) -> impl Iterator<Item = Hint> {
-    let theme = &view.theme;
-    let script = model.shared.script.as_ref();
-    let steps = next_steps(model);
-    let keys_of_lesson = script
-        .map(|script| lesson_keys(script, model, view))
-        .unwrap_or_default();
-
-    let mut main_keys = Vec::new();
-    if script.is_none() {
-        main_keys.extend(MAIN.iter().filter(|key| steps.iter().all(|step| step.key != **key)));
-        if !model.lab_faults().is_empty() || !model.badges().is_empty() {
-            main_keys.push(WHY);
-        }
-    }
-    let main: Vec<Hint> = hints_for(&main_keys, model, view).collect();
-
-    let mut hints = Vec::new();
-    if view.zoom {
-        let label = if view.hides_lesson(model) {
-            "back to the lesson"
-        } else {
-            "back"
-        };
-        hints.push(widgets::key_hint(Key::Esc, label, theme));
-    }
-    for (key, label) in &keys_of_lesson {
-        hints.push(widgets::key_hint(*key, label, theme));
-    }
-    for step in steps.iter().filter(|step| step.repairs) {
-        hints.push(step_hint(step, model, view));
-    }
-    let offers_verify = script.is_none() && is_promotion_unverified(model);
-    if offers_verify {
-        hints.extend(hints_for(&[VERIFY], model, view));
-    }
-
-    let arrows_select = view.focus == Panel::Cluster && script.is_none() && model.nodes.len() > 1;
-    if arrows_select && !steps.iter().any(|step| needs_selection(step, model, view)) {
-        hints.push(arrows("node", theme));
-    }
-
-    let width_of = |hints: &[Hint]| prose::width_of(hints.as_flattened());
-    while !hints.is_empty() && width_of(&hints) + width_of(&main) >= available {
-        hints.pop();
-    }
-    hints.extend(main);
-    for step in steps.iter().filter(|step| !step.repairs) {
-        hints.push(step_hint(step, model, view));
-    }
-
-    // A standby that has lost its primary must not become a second one, so promoting it isn't offered.
-    let selected = view.selected_node(model).map(|node| &node.name);
-    let selected_needs_repair = steps.iter().any(|step| step.repairs && step.node == selected);
-    let is_listed = |row: &&KeyBinding| {
-        let key = row.keys[0];
-        let is_elsewhere = LAST.contains(&key)
-            || main_keys.contains(&key)
-            || (offers_verify && key == VERIFY)
-            || row.continues_lesson()
-            || steps.iter().any(|step| step.key == key)
-            || keys_of_lesson.iter().any(|(listed, _)| *listed == key);
-        let is_harmful = selected_needs_repair && key == Key::Char('p');
-        script.is_none_or(allows_any_key) && !is_elsewhere && !is_harmful
-    };
-    let mut rows: Vec<(u8, &KeyBinding)> = TABLE
-        .iter()
-        .filter(is_listed)
-        .map(|row| (row.hint_position(model, view), row))
-        .filter(|(position, _)| *position > 0)
-        .collect();
-    rows.sort_by_key(|(position, _)| *position);
-
-    let from_table = rows
-        .into_iter()
-        .filter_map(move |(_, row)| binding_hint(row, model, view));
-    hints.into_iter().chain(from_table)
-}
-
 /// The hint for a row of the table; None if its key would be refused.
 fn binding_hint(row: &KeyBinding, model: Model, view: &View) -> Option<Hint> {
     let is_available = row.unavailable_reason(model, view).is_none();
-    is_available.then(|| widgets::key_hint(row.keys[0], &row.label(model, view), &view.theme))
+    is_available.then(|| Hint::new(row.keys[0], &row.label(model, view), &view.theme))
 }
 
-fn arrows(label: &str, theme: &Theme) -> Hint {
-    [Span::styled("↑↓", theme.key), span!(" {label}  ")]
+fn selected_node_needs_repair(steps: &[NextStep], model: Model, view: &View) -> bool {
+    let selected = view.selected_node(model).map(|node| &node.name);
+    steps.iter().any(|step| step.repairs && step.node == selected)
 }
 
 /// Whether the step's key would act on the selected node, which isn't the one that needs it.
@@ -158,18 +182,18 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
     let theme = &view.theme;
     let verb = step.verb;
     let Some(node) = step.node else {
-        return widgets::key_hint(step.key, verb, theme);
+        return Hint::new(step.key, verb, theme);
     };
 
     match view.selected_node(model) {
         Some(selected) if acts_on_other_node(step, model, view) => {
             if step.repairs {
-                arrows(&format!("select {node} to {verb}"), theme)
+                Hint::with_arrows(step.key, &format!("select {node} to {verb}"), theme)
             } else {
-                widgets::key_hint(step.key, &format!("{verb} {}", selected.name), theme)
+                Hint::new(step.key, &format!("{verb} {}", selected.name), theme)
             }
         }
-        _ => widgets::key_hint(step.key, &format!("{verb} {node}"), theme),
+        _ => Hint::new(step.key, &format!("{verb} {node}"), theme),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Which panel is where, by the size of the screen. Drawing and mouse clicks share it, so that they agree.
 
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::{Lab, Model};
 
 use crate::screen::summary;
 use crate::suggestions;
@@ -29,7 +29,7 @@ const WINDOW_HEIGHT: u16 = 7;
 pub(crate) struct ScreenLayout {
     /// What runs, the rule, the clock.
     pub header: Rect,
-    /// Faults, running commands and the last answer: two rows if they fit.
+    /// The state line, and below it the consequence or an answer, if two rows fit.
     pub status: Rect,
     /// A sandbox's main numbers, and what it suggests trying.
     pub summary: Rect,
@@ -64,7 +64,8 @@ impl ScreenLayout {
 }
 
 /// Divides the screen.
-pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
+pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout {
+    let model = lab.group_at(view.group);
     let line = |y| top_rows(skip_top_rows(area, y), 1);
     let has_two_status_rows = area.height >= 24 && area.width >= MIN_SIZE.0;
     let status = Rect {
@@ -79,12 +80,11 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         skip_top_rows(area, rows_above),
         area.height.saturating_sub(rows_above + rows_below),
     );
-    let (summary, body) = split_rows(body, summary::needed_height(area, model, view));
     let suggestion_height = suggestions::needed_height(area.width, view);
     let (body, suggestion) = split_rows(body, body.height.saturating_sub(suggestion_height));
 
     let large_height = if view.large {
-        large_text::needed_height(body, model, view)
+        large_text::needed_height(body, lab, view)
     } else {
         0
     };
@@ -95,18 +95,17 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         model,
         view,
         status,
-        graph: sandbox::affected_graph(area, model, view),
-        has_waiting_commits: model.has_blocked_commits(),
+        summary: Rect::default(),
         terminal_rows: body.height.saturating_sub(1),
     };
-    allocator.lay_out_body(body, area.height);
+    allocator.lay_out_body(body);
 
     let timeline = line(area.height.saturating_sub(2));
     let hints = line(area.height.saturating_sub(1));
     ScreenLayout {
         header: line(0),
         status: allocator.status,
-        summary,
+        summary: allocator.summary,
         suggestion,
         large,
         panes: allocator.panes,
@@ -118,14 +117,14 @@ pub(crate) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
 }
 
 /// The screen at the size that the terminal reported last.
-pub(crate) fn layout_at_last_size(model: Model, view: &View) -> ScreenLayout {
-    divide_screen(Rect::new(0, 0, view.size.0, view.size.1), model, view)
+pub(crate) fn layout_at_last_size(lab: &Lab, view: &View) -> ScreenLayout {
+    divide_screen(Rect::new(0, 0, view.size.0, view.size.1), lab, view)
 }
 
 /// The first line of the next page of the lesson's text; None where it ends on this one.
-pub(crate) fn next_lesson_page_start(model: Model, view: &View) -> Option<usize> {
-    let area = layout_at_last_size(model, view).pane(Panel::Lesson)?.area;
-    crate::panels::lesson::next_page_start(area, model, view)
+pub(crate) fn next_lesson_page_start(lab: &Lab, view: &View) -> Option<usize> {
+    let area = layout_at_last_size(lab, view).pane(Panel::Lesson)?.area;
+    crate::panels::lesson::next_page_start(area, lab.group_at(view.group), view)
 }
 
 /// The first `height` rows, and the others.
@@ -152,15 +151,13 @@ struct PaneAllocator<'a> {
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
-    /// The graph that a sandbox shows unless the user has chosen a panel.
-    graph: Option<Panel>,
-    has_waiting_commits: bool,
+    summary: Rect,
     terminal_rows: u16,
 }
 
 impl PaneAllocator<'_> {
     /// Chooses the layout for the view's state and the screen's size, and assigns the panes.
-    fn lay_out_body(&mut self, body: Rect, screen_height: u16) {
+    fn lay_out_body(&mut self, body: Rect) {
         let view = self.view;
         let has_lesson = view.has_lesson(self.model);
 
@@ -171,7 +168,8 @@ impl PaneAllocator<'_> {
         } else if view.zoom || view.large {
             let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
             let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
-            self.place_panel(panel, body);
+            let rest = self.place_summary(body);
+            self.place_panel(panel, rest);
         } else if self.shows_shell(body) {
             self.lay_out_with_shell(body);
         } else if has_lesson {
@@ -180,12 +178,15 @@ impl PaneAllocator<'_> {
             // A page has the lesson's text outside the picture.
             self.lay_out_cluster_and_panel(body);
         } else {
-            match (body.width, screen_height) {
-                (110.., 34..) => self.lay_out_wide(body),
-                (78.., 23..) => self.lay_out_medium(body),
-                _ => self.lay_out_narrow(body),
-            }
+            self.lay_out_sandbox(body);
         }
+    }
+
+    /// Gives the first rows of an area to a sandbox's numbers. Returns the others.
+    fn place_summary(&mut self, area: Rect) -> Rect {
+        let (summary, rest) = split_rows(area, summary::needed_height(area, self.model));
+        self.summary = summary;
+        rest
     }
 
     fn place_panel(&mut self, panel: Panel, area: Rect) {
@@ -208,12 +209,8 @@ impl PaneAllocator<'_> {
     /// never share a pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
-        for panel in self
-            .view
-            .opening_panel
-            .into_iter()
-            .chain(Panel::all_available(self.model))
-        {
+        let first = self.model.shared.script.is_none().then_some(Panel::Timeline);
+        for panel in first.into_iter().chain(Panel::all_available(self.model)) {
             if !deck.contains(&panel) {
                 deck.push(panel);
             }

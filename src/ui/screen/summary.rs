@@ -1,78 +1,67 @@
-//! The rows above a sandbox's panels: what commits cost and what is at risk, a sentence about that, and the distances
-//! between regions. A lesson may ask for what they say, so lessons don't have them.
+//! The row between a sandbox's cluster and its lower panel: what commits cost, and what is at risk. With several
+//! regions, a second row has their distances. A lesson may ask for these numbers, so lessons don't have them.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::cluster::replication::lag::LargestLag;
+use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::{LabStage, Model};
+use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::diagnosis::situation::Situation;
+use replab_model::vocabulary::terms::CommitLevel;
+use replab_model::{LabStage, Model, Node};
 
-use super::measured_effect;
-use super::outlook::Outlook;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets;
 
-/// The labels of the four numbers, from the longest to the shortest, and the screen width that each set is meant for.
-const LABELS: [(usize, [&str; 4]); 4] = [
-    (
-        110,
-        [
-            "commit latency",
-            "the lab's commits",
-            "largest lag",
-            "lost in a failover now",
-        ],
-    ),
-    (78, ["latency", "lab commits", "max lag", "failover loss"]),
-    (60, ["latency", "lab rate", "lag", "at risk"]),
-    (0, ["", "", "lag", "at risk"]),
+/// The labels of the four numbers, from the longest to the shortest.
+const LABELS: [[&str; 4]; 3] = [
+    ["latency", "commits", "lag", "a failover would"],
+    ["latency", "rate", "lag", "failover:"],
+    ["", "", "lag", ""],
 ];
 
-/// A value is padded to this many columns if there is space, so that the next one doesn't move whenever it changes.
-const VALUE_WIDTH: usize = 6;
+/// A value is padded to one of these widths, so that the next one doesn't move whenever it changes.
+const VALUE_WIDTHS: [usize; 3] = [14, 7, 0];
+/// The widest padding is only for a screen with this many columns, on which any values fit with it.
+const WIDE: usize = 112;
 
-/// How many rows it needs on a screen of this size.
-pub(crate) fn needed_height(screen: Rect, model: Model, view: &View) -> u16 {
-    // With one group, the Cluster panel has the distances on its links.
+/// An area with fewer rows needs them for its panel.
+const MIN_HEIGHT_FOR_DISTANCES: u16 = 9;
+
+/// How many of this area's rows it needs.
+pub(crate) fn needed_height(area: Rect, model: Model) -> u16 {
+    // With one group, the cluster's drawing has the distances on its links.
     let lists_distances = model.group_name.is_some() && model.shared.regions.distances().next().is_some();
     if model.shared.script.is_some() || model.shared.stage != LabStage::Live {
         0
-    } else if view.large || view.shown_shell().is_some() {
-        1
-    } else if lists_distances && screen.height >= 24 {
-        3
-    } else {
+    } else if lists_distances && area.height >= MIN_HEIGHT_FOR_DISTANCES {
         2
+    } else {
+        1
     }
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, situation: &Situation, model: Model, view: &View) {
     if area.is_empty() {
         return;
     }
 
     let theme = &view.theme;
     let width = usize::from(area.width);
-    let outlook = Outlook::of(model, theme);
-    widgets::line(buf, area, numbers_line(model, outlook.as_ref(), width, theme));
+    let mut values = vec![latency(model, theme), rate(model, theme), largest_lag(model, theme)];
+    values.extend(predicted_loss(situation, model, theme));
+    widgets::line(buf, area, numbers_line(&values, width, theme));
 
-    let mut draw_sentence = |row: u16, forms: &[String], style: Style| {
-        if let Some(text) = prose::first_fitting(forms, width - 1).or(forms.last()) {
-            widgets::line(buf, widgets::skip_top_rows(area, row), span!(style; " {text}"));
-        }
-    };
-    let is_serving = model.primary_node().is_some_and(|primary| !primary.has_failed());
-    if is_serving && let Some(effect) = &model.commit_cost.effect {
-        draw_sentence(1, &measured_effect::sentences(effect), theme.primary);
-    } else if let Some(outlook) = &outlook {
-        draw_sentence(1, &outlook.sentences, outlook.style);
-    }
-    if area.height > 2 {
-        draw_sentence(2, &describe_distances(model), theme.dim);
+    if area.height > 1 {
+        let forms = describe_distances(model);
+        let text = prose::first_fitting(&forms, width - 2).unwrap_or(&forms[1]);
+        widgets::line(buf, widgets::skip_top_rows(area, 1), span!(theme.dim; "  {text}"));
     }
 }
 
@@ -85,51 +74,28 @@ struct Value {
 
 impl Value {
     fn new(text: &str, style: Style) -> Self {
-        Self {
-            forms: [text, text].map(str::to_owned),
-            style,
-        }
+        Self::with_short_form(text, text, style)
     }
 
-    fn unknown(theme: &Theme) -> Self {
+    fn with_short_form(long: &str, short: &str, style: Style) -> Self {
         Self {
-            forms: ["unknown", "?"].map(str::to_owned),
-            style: theme.warn,
+            forms: [long, short].map(str::to_owned),
+            style,
         }
     }
 }
 
-fn numbers_line(model: Model, outlook: Option<&Outlook>, width: usize, theme: &Theme) -> Line<'static> {
-    let latency = match model.commit_latency() {
-        Some(Latency::Micros(us)) => Value::new(&metrics::format_micros(us), theme.strong),
-        Some(Latency::Blocked) => Value::new("blocked", theme.bad),
-        None => Value::new("–", theme.dim),
-    };
-    let rate = Value::new(&metrics::format_rate(model.commit_rate()), theme.strong);
-    let mut values = vec![latency, rate, largest_lag(model, theme)];
-    match outlook {
-        Some(outlook) => values.push(Value {
-            forms: outlook.loss.clone(),
-            style: outlook.style,
-        }),
-        None if model.patroni.is_some() => {}
-        None if model.nodes.len() == 1 => values.push(Value {
-            forms: ["– (no standby)", "–"].map(str::to_owned),
-            style: theme.dim,
-        }),
-        None => values.push(Value::unknown(theme)),
-    }
-
+fn numbers_line(values: &[Value], width: usize, theme: &Theme) -> Line<'static> {
+    let paddings = &VALUE_WIDTHS[usize::from(width < WIDE)..];
     let mut line = Line::default();
-    for (_, labels) in LABELS.iter().filter(|(min_width, _)| width >= *min_width) {
-        for (form, padding) in [(0, VALUE_WIDTH), (1, VALUE_WIDTH), (1, 0)] {
-            line = line![];
-            for (label, value) in labels.iter().zip(&values) {
+    for labels in LABELS {
+        for (padding, form) in paddings.iter().flat_map(|padding| [(padding, 0), (padding, 1)]) {
+            line = line![" "];
+            for (label, value) in labels.iter().zip(values) {
                 line.push_span(span!(theme.dim; " {label} "));
-                line.push_span(span!(value.style.bold(); "{:padding$} ", value.forms[form]));
+                line.push_span(span!(value.style.bold(); "{:padding$}", value.forms[form]));
             }
-            // The last blank needn't fit.
-            if line.width() <= width + 1 {
+            if !prose::loses_text(&line, width) {
                 return line;
             }
         }
@@ -137,28 +103,85 @@ fn numbers_line(model: Model, outlook: Option<&Outlook>, width: usize, theme: &T
     line
 }
 
-/// The lag of the slowest standby or subscriber: in bytes, or as a time in a group without standbys.
-fn largest_lag(model: Model, theme: &Theme) -> Value {
-    if model.primary_node().is_none_or(|primary| !primary.is_responding()) {
-        return Value::unknown(theme);
-    }
-
-    let mut lags: Vec<Option<u64>> = model.lags().into_iter().map(|status| status.behind).collect();
-    let mut format: fn(u64) -> String = metrics::format_bytes;
-    if lags.is_empty() {
-        let subscriptions = model.shared.drawn_subscriptions();
-        let outgoing = subscriptions.filter(|status| Some(&status.from) == model.group_name.as_ref());
-        lags = outgoing.map(|status| status.age_us).collect();
-        format = metrics::format_micros;
-    } else {
-        lags.extend(model.subscriber_lags());
-    }
-
-    match lags.iter().max() {
+fn latency(model: Model, theme: &Theme) -> Value {
+    match model.commit_latency() {
+        Some(Latency::Micros(us)) => Value::new(&metrics::format_micros(us), theme.strong),
+        Some(Latency::Blocked) => Value::new("blocked", theme.bad),
         None => Value::new("–", theme.dim),
-        Some(Some(largest)) if !lags.contains(&None) => Value::new(&format(*largest), theme.strong),
-        Some(_) => Value::unknown(theme),
     }
+}
+
+fn rate(model: Model, theme: &Theme) -> Value {
+    // The average would take seconds to fall.
+    let has_stopped = model.write_target_node().is_none_or(Node::is_down) || model.are_writes_failing();
+    let per_s = if has_stopped { 0.0 } else { model.commit_rate() };
+    Value::new(&metrics::format_rate(per_s), theme.strong)
+}
+
+fn largest_lag(model: Model, theme: &Theme) -> Value {
+    match model.largest_lag(&model.lags()) {
+        LargestLag::NoFollower => Value::new("–", theme.dim),
+        LargestLag::Unknown => Value::with_short_form("unknown", "?", theme.dim),
+        LargestLag::Bytes(bytes) => Value::new(&metrics::format_bytes(bytes), theme.strong),
+        LargestLag::Micros(us) => Value::new(&metrics::format_micros(us), theme.strong),
+    }
+}
+
+/// What a failover would do now. Patroni holds its own elections, so its labs only have this once the leader has failed.
+fn predicted_loss(situation: &Situation, model: Model, theme: &Theme) -> Option<Value> {
+    if model.patroni.is_some() && !is_patroni_election_predictable(model) {
+        return None;
+    }
+
+    let unknown = Value::with_short_form("lose an unknown amount", "lose ?", theme.dim);
+    let is_outdated = matches!(situation, Situation::Stale(_) | Situation::Resetting);
+    if is_outdated || model.active_handover().is_some() || model.rival_primaries().next().is_some() {
+        return Some(unknown);
+    }
+    let Some(takeover) = model.takeover() else {
+        return Some(Value::new("need a standby", theme.dim));
+    };
+    if let Takeover::WaitsFor(names) = &takeover {
+        let long = format!("wait for {}", names.join(", "));
+        return Some(Value::with_short_form(&long, "have to wait", theme.warn));
+    }
+
+    // A healthy asynchronous standby is a write or two behind now and then, and the colour mustn't flicker with that.
+    let estimate = model.estimate_loss(&takeover);
+    let is_usual = *situation == Situation::Ok && model.writer.plan.level != CommitLevel::Off;
+    let style = if estimate.is_loss() && !is_usual {
+        theme.warn
+    } else {
+        theme.strong
+    };
+    Some(match estimate {
+        LossEstimate::Nothing => Value::new("lose nothing", theme.good),
+        LossEstimate::NothingIfSynchronous => {
+            Value::with_short_form("lose no synchronous commit", "lose none if sync", style)
+        }
+        LossEstimate::About(writes) => {
+            let long = format!("lose ~{}", metrics::plural(writes as usize, "write"));
+            Value::with_short_form(&long, &format!("lose ~{}", metrics::format_count(writes)), style)
+        }
+        LossEstimate::AtLeast(writes) => {
+            let short = format!("lose {}+", metrics::format_count(writes));
+            Value::with_short_form(&format!("{short} writes"), &short, style)
+        }
+        LossEstimate::Wal(bytes) => {
+            let short = format!("lose {}", metrics::format_bytes(bytes));
+            Value::with_short_form(&format!("{short} of WAL"), &short, style)
+        }
+        LossEstimate::Unknown => unknown,
+    })
+}
+
+/// Whether Patroni is about to elect the standby that the lab would elect.
+fn is_patroni_election_predictable(model: Model) -> bool {
+    let Some(patroni) = &model.patroni else { return false };
+    let mut statuses = patroni.members.iter().filter_map(|member| member.status.as_ref());
+    let is_unrestricted = !patroni.keys.config.is_paused && statuses.all(|status| !status.has_nofailover_tag);
+    let has_failed = model.primary_node().is_some_and(Node::has_failed);
+    has_failed && is_unrestricted && matches!(model.takeover(), Some(Takeover::By { .. }))
 }
 
 /// The round trips, with and without the regions of this group's standbys.

@@ -66,6 +66,7 @@ impl StartMenu {
 
     fn handle_key(&mut self, key: Key) -> Option<StartIntent> {
         let first_digit = self.first_digit.take();
+        self.layout_hint = None;
         if let Some(search) = &mut self.search {
             let query_before = search.text.clone();
             if search.key(key) {
@@ -97,7 +98,7 @@ impl StartMenu {
             Key::Char('?') => return Some(StartIntent::Help),
             Key::Ctrl('l') => return Some(StartIntent::Redraw),
             Key::Ctrl('z') => return Some(StartIntent::Suspend),
-            _ => {}
+            _ => self.layout_hint = key.layout_hint(),
         }
         None
     }

@@ -100,7 +100,11 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
         preview::draw(buf, area, menu, theme);
     }
     widgets::lines(buf, areas.notes, note_lines(menu, width, theme));
-    widgets::line(buf, areas.keys, key_hints(menu, width, theme));
+    let last_line = match &menu.layout_hint {
+        Some(hint) => Line::styled(hint.clone(), theme.warn),
+        None => key_hints(menu, width, theme),
+    };
+    widgets::line(buf, areas.keys, last_line);
 }
 
 fn heading_lines(menu: &StartMenu, width: u16, theme: &Theme) -> Vec<Line<'static>> {

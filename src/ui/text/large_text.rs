@@ -4,16 +4,17 @@ use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::Model;
-use replab_model::cluster::work::verdict::Verification;
+use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
+use replab_model::{Lab, Model};
 
-use crate::panels::{lesson, writes};
+use crate::panels::lesson;
+use crate::screen::header::headline::{Headline, severity_style};
 use crate::text::prose;
 use crate::theme::Glyphs;
 use crate::view::View;
-use crate::widgets::{self, node_badge, skip_top_rows};
+use crate::widgets::{self, skip_top_rows};
 
 /// Columns and lines of a letter: two by two of its dots are one character.
 pub(crate) const LETTER: (u16, u16) = (4, 4);
@@ -25,15 +26,26 @@ const QUARTERS: [&str; 16] = [
     " ", "▘", "▝", "▀", "▖", "▌", "▞", "▛", "▗", "▚", "▐", "▜", "▄", "▙", "▟", "█",
 ];
 
-/// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
-fn headline_sentence(model: Model, view: &View) -> (String, Style) {
-    let (text, style) = most_important_sentence(model, view);
-    let is_in_lesson = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
-    let text = match &model.group_name {
-        Some(group) if !is_in_lesson => format!("{group}: {text}"),
-        _ => text,
+/// The lesson's sentence, or else the lab's situation in a few words.
+fn headline_sentence(lab: &Lab, view: &View) -> (String, Style) {
+    let model = lab.group_at(view.group);
+    let script = model.shared.script.as_ref().filter(|script| !script.is_over());
+    let (text, style) = match script.and_then(Script::displayed_text_step) {
+        Some(step) if model.shared.engine_down.is_none() => lesson_sentence(model, step, view),
+        _ => situation_sentence(lab, view),
     };
     (with_font_punctuation(&text), style)
+}
+
+/// In a lab of several groups, it begins with the name of the one that it is about.
+fn situation_sentence(lab: &Lab, view: &View) -> (String, Style) {
+    let (subject, situation) = lab.situation(view.group);
+    let brief = Headline::of(&situation, subject).brief;
+    let text = match &subject.group_name {
+        Some(group) if !matches!(situation, Situation::Fault(_)) => format!("{group}: {brief}"),
+        _ => brief,
+    };
+    (text, severity_style(situation.severity(), &view.theme))
 }
 
 /// Typographic punctuation as the font has it.
@@ -51,55 +63,6 @@ fn letter_dots(letter: char) -> Option<[u8; 8]> {
 
 fn is_in_font(text: &str) -> bool {
     text.chars().all(|letter| letter_dots(letter).is_some())
-}
-
-fn most_important_sentence(model: Model, view: &View) -> (String, Style) {
-    let theme = &view.theme;
-    if model.shared.engine_down.is_some() {
-        return ("The engine isn't responding".to_owned(), theme.bad);
-    }
-
-    if let Some(script) = &model.shared.script
-        && !script.is_over()
-        && let Some(step) = script.displayed_text_step()
-    {
-        return lesson_sentence(model, step, view);
-    }
-
-    if let Some(all) = model.split_brain_primaries() {
-        return (format!("{} primaries accept writes", all.len()), theme.bad);
-    }
-
-    if model.has_blocked_commits() {
-        let whom = model.required_standbys().describe();
-        let whom = if whom.is_empty() {
-            String::new()
-        } else {
-            format!(" for {whom}")
-        };
-        let count = model.commits_awaiting_standby().len() as u64;
-        let text = format!("{} waiting{whom}", count_with_noun(count, "commit"));
-        return (text, theme.warn);
-    }
-
-    if let Some(fault) = model.lab_faults().first() {
-        let badge_text = node_badge::fault(fault);
-        let without_glyph = badge_text.split_once(' ').map_or("", |(_, text)| text);
-        return (capitalize(without_glyph), theme.warn);
-    }
-
-    if let Some(problem) = model.first_problem_badge() {
-        return (problem, theme.warn);
-    }
-
-    let lost = model
-        .verification
-        .as_ref()
-        .and_then(Verification::count_writes_on_no_node);
-    match lost {
-        Some(lost @ 1..) => (describe_lost_writes(lost), theme.bad),
-        _ => (writes::describe_rate(model), theme.good),
-    }
 }
 
 fn describe_lost_writes(lost: u64) -> String {
@@ -219,8 +182,9 @@ fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
     lines
 }
 
-pub(crate) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
-    let text = headline_sentence(model, view).0;
+pub(crate) fn needed_height(area: Rect, lab: &Lab, view: &View) -> u16 {
+    let model = lab.group_at(view.group);
+    let text = headline_sentence(lab, view).0;
     if view.glyphs != Glyphs::All || !is_in_font(&text) {
         return 2;
     }
@@ -240,8 +204,9 @@ pub(crate) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
 
 /// Draws the sentence. It is ordinary text if the terminal has no quadrant characters, the area is too low, or the font
 /// lacks a letter.
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let (text, style) = headline_sentence(model, view);
+pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+    let model = lab.group_at(view.group);
+    let (text, style) = headline_sentence(lab, view);
     if view.glyphs != Glyphs::All || area.height < LETTER.1 || !is_in_font(&text) {
         let lines = prose::wrap(&text.to_uppercase(), style, usize::from(area.width));
         widgets::lines(buf, area, lines);

@@ -42,6 +42,17 @@ pub(crate) fn fitting_words(text: &str, max_width: usize) -> &str {
     first_fitting(beginnings, max_width).unwrap_or_default()
 }
 
+/// [`fitting_clauses`], or else as many words as fit, unless those would say too little. A cut has a mark.
+pub(crate) fn shortened(text: &str, max_width: usize) -> String {
+    const MIN_WIDTH_FOR_WORDS: usize = 40;
+
+    let clauses = fitting_clauses(text, " …", max_width);
+    if clauses.is_empty() && !text.is_empty() && max_width >= MIN_WIDTH_FOR_WORDS {
+        return format!("{} …", fitting_words(text, max_width - 2));
+    }
+    clauses
+}
+
 /// The text if it fits. Otherwise as many whole sentences and clauses as fit with `mark` after them; empty if not even
 /// the first does. It never ends inside a list, which would read as a shorter one.
 pub(crate) fn fitting_clauses(text: &str, mark: &str, max_width: usize) -> String {

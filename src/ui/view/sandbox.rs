@@ -44,7 +44,6 @@ impl View {
             Command::Watch(_) => Panel::Rows,
             Command::Compare(_) => Panel::Compared,
             Command::Workload(WorkloadCommand::Readers(_)) => Panel::Reads,
-            _ if *command == Command::VERIFY => Panel::Writes,
             _ => return,
         };
         self.bring_to_front(panel);

@@ -2,7 +2,6 @@
 
 use ratatui::style::Style;
 use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::cluster::patroni::ServiceState;
 use replab_model::{Fault, LabStage, Model, Node};
 
 use crate::theme::Theme;
@@ -51,24 +50,23 @@ fn is_empty(model: Model, node: &Node) -> bool {
     is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
 }
 
-/// A fault in a few words, after its glyph.
-pub(crate) fn fault(fault: &Fault) -> String {
+/// A fault in a few words.
+pub(crate) fn describe_fault(fault: &Fault) -> String {
     match fault {
-        Fault::Link(fault) => format!("{} {fault}", fault.kind.display_symbol()),
-        Fault::Isolated(end) => format!("╳ {end} is isolated"),
+        Fault::Link(fault) => format!("link {fault}"),
+        Fault::Isolated(end) => format!("{end} is isolated"),
         Fault::CutOff(regions) => match &regions[..] {
-            [a, b] => format!("╳ {a} and {b} are cut off from each other"),
-            _ => format!("╳ region {} is cut off", regions[0]),
+            [a, b] => format!("{a} and {b} are cut off from each other"),
+            _ => format!("region {} is cut off", regions[0]),
         },
-        Fault::Frozen(n) => format!("❄ {n} is frozen"),
-        Fault::Down(n) => format!("✖ {n} is down"),
-        Fault::Service(service, ServiceState::Frozen) => format!("❄ {service} is frozen"),
-        Fault::Service(service, state) => format!("✖ {service} is {state}"),
-        Fault::Rival(n) => format!("◆ {n} is a primary too"),
-        Fault::ArchiveFails(n) => format!("▲ archiving failing on {n}"),
-        Fault::SegmentLost(segment) => format!("▲ archive is missing {segment}"),
-        Fault::ReplayStopped(n, why) => format!("▲ {n} stopped replaying: {why}"),
-        Fault::AtRecoveryTarget(n) => format!("▲ {n} is paused at its recovery target"),
-        Fault::ReplayPaused(n) => format!("▲ replay on {n} is paused"),
+        Fault::Frozen(n) => format!("{n} is frozen"),
+        Fault::Down(n) => format!("{n} is down"),
+        Fault::Service(service, state) => format!("{service} is {state}"),
+        Fault::Rival(n) => format!("{n} is a primary too"),
+        Fault::ArchiveFails(n) => format!("archiving is failing on {n}"),
+        Fault::SegmentLost(segment) => format!("the archive is missing {segment}"),
+        Fault::ReplayStopped(n, why) => format!("{n} stopped replaying: {why}"),
+        Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
+        Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
     }
 }

@@ -177,12 +177,12 @@ impl Window for ConfirmWindow {
         {
             text = format!("{text} {rule}");
         }
-        let foot = if self.handles_esc() {
-            "↑↓ select   Enter confirms"
-        } else if self.needs_enter() {
-            "y selects   Enter confirms   Esc cancels"
+        let foot = if self.needs_enter() {
+            "y and then Enter confirms   Esc cancels"
+        } else if self.handles_esc() {
+            "a letter answers at once   or ↑↓ and Enter"
         } else {
-            "↑↓ select   Enter confirms   Esc cancels"
+            "a letter answers at once   or ↑↓ and Enter   Esc cancels"
         };
 
         let width = 60.min(usize::from(buf.area.width).saturating_sub(6));

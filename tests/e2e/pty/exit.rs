@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::{ExitMethod, SMALL, acked, end, is_starting, leave, sandbox};
+use super::{ExitMethod, SMALL, end, is_starting, leave, sandbox, until_writing};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
@@ -21,7 +21,7 @@ fn lab_is_evaluated_for_its_report_on_exit() {
     let file = env.path().join("report.json").display().to_string();
     for signal in [None, Some((Signal::TERM, 143))] {
         let mut terminal = Terminal::start(&env, &["up", "--report", &file], SMALL);
-        terminal.until("acknowledged writes", |s| (acked(s)? > 5).then_some(()));
+        until_writing(&terminal);
         terminal.command("cut p s1");
         match signal {
             None => leave(&env, &mut terminal),

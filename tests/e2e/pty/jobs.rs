@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::{LARGE, SMALL, acked, leave};
+use super::{LARGE, SMALL, leave, until_writing};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases::{self, fill};
 use crate::support::terminal::{DEADLINE, Terminal, number_after};
@@ -68,10 +68,7 @@ fn suspend_and_resume() {
         terminal.until(&format!("a gap of {seconds} s"), |s| {
             (gaps(s)? >= seconds).then_some(())
         });
-        terminal.until("acknowledged writes", {
-            let before = terminal.until("the count", acked);
-            move |s| (acked(s)? > before + 10).then_some(())
-        });
+        until_writing(&terminal);
         let text = terminal.text();
         let blamed = [
             "is presumed dead",
@@ -79,7 +76,7 @@ fn suspend_and_resume() {
             "has not answered",
             "not connected",
             "isn't responding",
-            "Replication from s",
+            "FAILED OVER",
         ];
         assert!(!blamed.iter().any(|word| text.contains(word)), "{how}: {text}");
     }
@@ -129,10 +126,7 @@ fn suspend_is_ignored_without_job_control() {
     terminal.signal(Signal::TSTP);
     terminal.keys("\x1a");
     terminal.until_text(phrases::CANNOT_SUSPEND);
-    terminal.until("acknowledged writes", {
-        let before = terminal.until("the count", acked);
-        move |s| (acked(s)? > before + 10).then_some(())
-    });
+    until_writing(&terminal);
     assert!(state_of(terminal.pid()) != 'T' && !terminal.text().contains(phrases::SUSPENDED));
     leave(&env, &mut terminal);
 }

@@ -92,8 +92,8 @@ fn the_screen_stays_true_when_the_user_improvises() {
             .status
             .success()
     );
-    terminal.until_text("now none if sync");
-    terminal.until_text("now 0 writes");
+    terminal.until_text("would lose no synchronous commit");
+    terminal.until_text("would lose nothing");
 
     terminal.command("sync any 1 (s1, s2)");
     terminal.until_text(":kill p");
@@ -105,6 +105,42 @@ fn the_screen_stays_true_when_the_user_improvises() {
     terminal.keys("O");
     terminal.until_text("j to rejoin p");
     terminal.until_no("not now");
+    leave(&env, &mut terminal);
+}
+
+#[lab_test(short)]
+fn quick_keys_all_count_and_a_failover_leaves_its_result() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let mut terminal = sandbox(&env, (120, 30));
+    terminal.keys("SSS");
+    terminal.until_text("ANY 1 (s1, s2)");
+    terminal.keys("1");
+    terminal.until_text("1 write was acknowledged in ");
+    terminal.keys("!");
+    terminal.until_text("100 writes were acknowledged in ");
+
+    terminal.keys("k");
+    terminal.until_text("NO PRIMARY");
+    terminal.until_text("would lose nothing");
+    terminal.keys("O");
+    terminal.until_text("FAILED OVER");
+    terminal.until_text("without writes; nothing was lost");
+    leave(&env, &mut terminal);
+}
+
+#[lab_test(extended, servers = 6)]
+fn the_rule_key_reaches_every_mode_of_patroni() {
+    let Some(env) = TestEnv::on(Backend::Patroni(INSTALLED)) else {
+        return;
+    };
+    let mut terminal = Terminal::start(&env, &["up", "--patroni"], (120, 30));
+    terminal.until_text("2 standbys are streaming");
+    for (keys, rule) in [("S", "Each commit waits"), ("SS", "ANY 1 ("), ("S", "async")] {
+        terminal.keys(keys);
+        terminal.until_text(rule);
+    }
     leave(&env, &mut terminal);
 }
 

@@ -1,6 +1,6 @@
 //! The shell pane: real programs in it, the lab around it, and where its content must not go.
 
-use super::{SMALL, acked, leave, sandbox};
+use super::{SMALL, leave, sandbox, until_writing};
 use crate::e2e::share::Shared;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
@@ -42,7 +42,7 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     let picture = |screen: &str| screen.lines().skip(3).take(8).collect::<String>();
     let before = picture(&terminal.text());
     assert!(
-        before.contains("Cluster") && before.contains("s2"),
+        before.contains(phrases::PRIMARY_BAR) && before.contains("s2"),
         "{}",
         terminal.text()
     );
@@ -95,9 +95,8 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     terminal.until_text(phrases::HIDE_SHELL);
     terminal.keys("\x1b");
     terminal.until_no(phrases::SHELL_TITLE);
-    terminal.until("writes, and no fault", |screen| {
-        acked(screen).filter(|_| screen.contains("no faults"))
-    });
+    until_writing(&terminal);
+    terminal.until_text(phrases::ALL_IS_WELL);
     leave(&env, &mut terminal);
     env.assert_gone(&labs);
 }
@@ -147,7 +146,7 @@ fn viewers_and_recordings_never_get_the_pane() {
     terminal.until_text("◀ the past");
     terminal.keys("\x1b[F");
     terminal.until("a past without the pane", |s| {
-        (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(())
+        (s.contains(phrases::PRIMARY_BAR) && !s.contains("PRIVATE")).then_some(())
     });
     terminal.keys("$");
     terminal.until_text(phrases::VIEWING_PAST);
@@ -161,7 +160,7 @@ fn viewers_and_recordings_never_get_the_pane() {
     );
     assert!(recorded.contains("Freeze") && !recorded.contains("PRIVATE"));
     let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);
-    replay.until_text("Cluster");
+    replay.until_text(phrases::PRIMARY_BAR);
     replay.keys("$");
     replay.until_text(phrases::RECORDING_IS_READ_ONLY);
 }

@@ -137,6 +137,7 @@ fn chosen_docker_nodes_start_after_the_pull() {
     let mut terminal = choose_docker(&env, &engine);
     open_sandbox(&mut terminal);
     terminal.until_text(phrases::LIVE);
+    terminal.resize(160, 45);
     terminal.until_text("· docker");
     leave(&env, &mut terminal);
 }

@@ -291,7 +291,7 @@ fn newer_writes_are_estimated_within_one_sample() {
 fn failing_archiver_of_the_user_is_a_problem() {
     let mut lab = Lab::with(None);
     lab.observe_archiver(5 * MB, archiver(CommandKind::Other, 0, false));
-    assert!(lab.header_text().contains("no faults"));
+    assert!(lab.header_text().contains("✔ OK"));
     for waiting in [1, 2, 3, 40] {
         lab.observe_archiver(6 * MB, archiver(CommandKind::Other, waiting, true));
         lab.settle();
@@ -300,7 +300,7 @@ fn failing_archiver_of_the_user_is_a_problem() {
     assert_eq!(lab.count(&finding("p", Symptom::NotArchiving)), 1);
     let header = lab.header_text();
     assert!(
-        header.contains("▲ p isn't archiving: pg_wal +40 MB") && !header.contains("no faults"),
+        header.contains("▲ PROBLEM: p isn't archiving: pg_wal +40 MB") && !header.contains("✔ OK"),
         "{header}"
     );
     lab.assert_archive("archiver(p) = failing");
@@ -481,14 +481,12 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
     )));
     lab.assert_archive("wal_source(s1) = archive");
     lab.assert_archive("fetched_segments(s1) = 1");
+    lab.wait_ms(2_000);
     let drawn = picture(&lab.model, &view(), (80, 24));
     assert!(
-        drawn.contains("from archive") && !drawn.contains("disconnected"),
+        drawn.contains("┄ from archive") && !drawn.contains("disconnected"),
         "{drawn}"
     );
-    lab.wait_ms(2_000);
-    let drawn = picture(&lab.model, &view(), (160, 45));
-    assert!(drawn.contains("│ from archive"), "{drawn}");
     let lanes = &lab.model.groups[0].incidents.lanes;
     assert!(lanes.iter().any(|lane| lane.state() == LaneState::FromArchive));
 

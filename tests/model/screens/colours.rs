@@ -2,7 +2,7 @@
 
 use insta::assert_snapshot;
 use ratatui::buffer::Buffer;
-use replab_ui::view::View;
+use replab_ui::view::{Panel, View};
 use replab_ui::{ColourMode, Glyphs, Shade};
 
 use super::{all_models, buffer, picture, text, view, windows};
@@ -156,23 +156,20 @@ fn stale_data_is_grey() {
     let fresh = crate::support::models::loaded();
     let mut gone = crate::support::models::loaded();
     gone.shared.engine_down = Some((crate::support::models::at(180.0), "refused".into()));
-    let large = [
-        "0/5A1BE78",
-        "1.4 kB behind",
-        "900 µs",
-        "███",
-        "48,203",
-        "⠤",
-        "⠒",
-        "clients 8",
-    ];
-    let small = ["0/5A1BE78", "9.0 kB", "███", "1,266/s"];
-
-    for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {
-        let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view(), size));
+    for (size, panel, values) in [
+        (
+            (160, 45),
+            Panel::Writes,
+            &["0/5A1C3F0", "9.0 kB behind", "███", "48,203"][..],
+        ),
+        ((160, 45), Panel::Latency, &["⠤", "1.0 ms"]),
+        ((80, 24), Panel::Cluster, &["9.0 kB", "███", "1,266/s"]),
+    ] {
+        let view = super::at_panel(panel);
+        let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view, size));
         for value in values {
             let [fresh, gone] = [&fresh, &gone].map(|buffer| style_of(buffer, value));
-            let grey = gone.fg == view().theme.dim.fg && gone.add_modifier.contains(Modifier::DIM);
+            let grey = gone.fg == view.theme.dim.fg && gone.add_modifier.contains(Modifier::DIM);
             assert!(grey, "{value} at {size:?} is {gone:?}");
             assert!(
                 !fresh.add_modifier.contains(Modifier::DIM),

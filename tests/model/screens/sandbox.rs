@@ -1,17 +1,18 @@
-//! The sandbox leads to a failover: the key line, the outlook, lag against the primary, and the windows on the way.
+//! The sandbox leads to a failover: the key line, the predicted loss, lag against the primary, and the windows on the way.
 
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{Actor, EntryKind, Tone};
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::{Msg, WriterPulse};
 use replab_model::cluster::nodes::sample::{NodeState, Sample};
 use replab_model::cluster::replication::takeover::Takeover;
+use replab_model::cluster::work::burst::Burst;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
 use replab_model::{Lab, Lsn};
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::view::{Panel, View};
 
-use super::{both, command, flatten, picture, press, view};
+use super::{at_panel, both, command, flatten, picture, press, view};
 use crate::support::models::{self, name};
 use crate::support::simulated;
 
@@ -179,8 +180,8 @@ fn a_lesson_gets_no_advice() {
 #[test]
 fn standbys_are_compared_while_the_primary_is_down() {
     let rows = ["s1 disconnected 0/5A1C198", "s2 disconnected 0/5A1A0C8", "8.2 kB"];
-    assert_shows(&models::killed(), &view(), &rows);
-    assert_shows(&models::killed(), &view(), &["p is down: a failover would promote s1"]);
+    assert_shows(&models::killed(), &at_panel(Panel::Replication), &rows);
+    assert_shows(&models::killed(), &view(), &["A failover would promote s1"]);
 }
 
 /// p writes four times 100 writes in 10,000 bytes each, under a rule; s1 and s2 have the WAL up to these positions.
@@ -214,25 +215,21 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
 }
 
 #[test]
-fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
+fn predicted_loss_is_what_the_successor_lacks() {
     let lab = written("", [5_000, 25_000]);
-    assert_shows(&lab.model, &view(), &["you could fail over to s2", "~150 writes"]);
+    assert_shows(&lab.model, &view(), &["lose ~150 writes"]);
     both("outlook", &lab.model, &view());
-    assert!(picture(&lab.model, &view(), (60, 18)).contains("at risk ~150"));
-    assert_shows(
-        &written("", [40_000, 5_000]).model,
-        &view(),
-        &["s1, but might lose", "~0 writes"],
-    );
+    assert!(picture(&lab.model, &view(), (60, 18)).contains("lose ~150"));
+    assert_shows(&written("", [40_000, 5_000]).model, &view(), &["lose ~0 writes"]);
 
     // Writes that the lab hasn't counted are never called none.
-    assert_shows(&orphaned(), &view(), &["fail over to s2", "3.9 kB of WAL"]);
+    assert_shows(&orphaned(), &view(), &["lose 3.9 kB"]);
 
     // What a synchronous standby lacks isn't acknowledged yet.
     let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
-    assert_shows(&lab.model, &view(), &["s1, which has every acknowledged write"]);
+    assert_shows(&lab.model, &view(), &["would lose nothing"]);
     lab.state("s1", NodeState::Exited(None));
-    assert_shows(&lab.model, &view(), &["If p died now, a failover would wait for s1"]);
+    assert_shows(&lab.model, &view(), &["a failover would wait for s1"]);
 
     // Without the rule s2 is elected, and lacks what only s1 had confirmed.
     lab.observe(
@@ -263,7 +260,14 @@ fn lag_is_shown_against_the_primary_and_conditions_keep_their_meaning() {
         (Some(0), Some(4_000))
     );
     for size in SIZES {
-        let drawn = picture(&lab, &view(), size);
+        let drawn = picture(
+            &lab,
+            &View {
+                zoom: true,
+                ..at_panel(Panel::Replication)
+            },
+            size,
+        );
         let row = drawn.lines().find(|line| line.contains("s3←")).unwrap();
         assert!(row.contains("streaming") && row.contains("3.9 kB"), "{drawn}");
     }
@@ -414,26 +418,10 @@ fn latency_labels_are_the_same_factor_apart() {
 }
 
 #[test]
-fn three_standbys_have_boxes_and_bars_on_a_small_screen() {
+fn three_standbys_have_bars_on_a_small_screen() {
     let drawn = picture(&models::live(3, ""), &view(), (80, 24));
-    assert!(
-        drawn.contains("◇ s3 standby─") && drawn.matches("  ██████████").count() == 3,
-        "{drawn}"
-    );
+    assert_eq!(drawn.matches(" ██████████").count(), 4, "{drawn}");
     both("three_standbys", &models::live(3, ""), &view());
-}
-
-/// "Commits waiting" is only a tab while no commit waits.
-#[test]
-fn graphs_take_the_space_of_an_empty_panel() {
-    for (size, graph) in [((80, 24), "╭ In words"), ((160, 47), "╭ Commit latency")] {
-        let [calm, blocked] = [models::loaded(), models::frozen()].map(|model| picture(&model, &view(), size));
-        assert!(calm.contains(graph) && !calm.contains("Commits waiting"), "{calm}");
-        assert!(
-            !blocked.contains(graph) && blocked.contains("Commits waiting: 8"),
-            "{blocked}"
-        );
-    }
 }
 
 #[test]
@@ -452,20 +440,12 @@ fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
 }
 
 #[test]
-fn the_graph_that_the_last_action_affects_is_shown_without_a_key() {
-    let mut lab = models::loaded();
-    for (action, title) in [
-        ("replay pause s1", "╭ Lag"),
-        ("sync any 1 (s1, s2)", "╭ Commit latency"),
-    ] {
-        let entry = EntryKind::Command(action.parse().unwrap());
-        models::log_kind(&mut lab, 190.0, Actor::User, entry, Tone::Plain, action, &[]);
-        for size in [(100, 30), (120, 30), (120, 36), (140, 40), (160, 45)] {
-            let drawn = picture(&lab, &view(), size);
-            assert!(drawn.contains(title), "{drawn}");
+fn the_chosen_panel_stays_whatever_happens() {
+    for lab in [models::loaded(), models::frozen(), models::killed(), models::promoted()] {
+        for size in [(80, 24), (120, 30), (160, 45)] {
+            assert!(picture(&lab, &view(), size).contains("╭ Timeline"));
 
-            let mut chosen = view();
-            chosen.focus_on(Panel::Slots);
+            let mut chosen = at_panel(Panel::Slots);
             chosen.focus_on(Panel::Cluster);
             assert!(picture(&lab, &chosen, size).contains("╭ Slots"));
         }
@@ -488,6 +468,68 @@ fn a_new_rule_is_explained_once() {
     );
     for size in [(80, 24), (120, 30), (120, 36), (200, 50)] {
         let drawn = picture(&lab, &view(), size);
-        assert_eq!(drawn.matches(&explanation[..24]).count(), 1, "{drawn}");
+        assert_eq!(drawn.matches("Each commit waits for s1.").count(), 1, "{drawn}");
+        assert!(!drawn.lines().nth(2).unwrap().contains(&explanation[..24]), "{drawn}");
     }
+}
+
+#[test]
+fn quick_presses_of_the_rule_key_all_count() {
+    let mut lab = written("", [40_000, 40_000]);
+    let mut given = Vec::new();
+    for _ in 0..4 {
+        let command = commands(&lab.model, &mut view(), typed("S")).remove(0);
+        lab.command(&command);
+        given.push(command);
+    }
+    let rules = ["first 1 (s1, s2)", "first 2 (s1, s2)", "any 1 (s1, s2)", "off"];
+    assert_eq!(given, rules.map(|rule| format!("sync {rule}")));
+}
+
+#[test]
+fn a_burst_is_answered_with_its_result() {
+    let mut lab = written("", [40_000, 40_000]);
+    lab.command("write 100");
+    for (answered, acked, answer) in [
+        (40, 40, "40 acknowledged so far"),
+        (100, 90, "90 of 100 writes were acknowledged in 250 ms"),
+    ] {
+        let burst = Burst {
+            requested: 100,
+            answered,
+            acked,
+            warned: 0,
+            took_us: 250_000,
+        };
+        lab.msg(Msg::Pulse(WriterPulse {
+            burst: Some(burst),
+            ..WriterPulse::default()
+        }));
+        assert_shows(&lab.model, &view(), &[answer]);
+    }
+}
+
+#[test]
+fn an_enter_after_a_confirmation_does_nothing() {
+    let lab = models::promoted();
+    for (enter_at_ms, is_taken) in [(1_500, false), (9_000, true)] {
+        let mut view = view();
+        for (key, at_ms) in [(Key::Char('j'), 0), (Key::Char('y'), 1_000), (Key::Enter, enter_at_ms)] {
+            view.key_pressed_at_ms = Some(at_ms);
+            press(&mut view, &lab, key);
+        }
+        assert_eq!(view.zoom, is_taken);
+    }
+}
+
+#[test]
+fn a_letter_of_another_alphabet_gets_a_hint_unless_it_is_text() {
+    let lab = models::loaded();
+    let mut view = view();
+    assert!(commands(&lab, &mut view, typed("й")).is_empty());
+    assert_shows(&lab, &view, &["keyboard layout"]);
+    assert_eq!(
+        commands(&lab, &mut view, typed(":sql p SELECT 'й'\n")),
+        ["sql p SELECT 'й'"]
+    );
 }

@@ -261,3 +261,10 @@ fn any_input_at_any_size_leaves_an_entry_selected() {
         draw(&menu, size);
     });
 }
+
+#[test]
+fn a_letter_of_another_alphabet_gets_a_hint_until_the_next_key() {
+    let has_hint = |keys: &str| draw(&after_typing(&menu(), keys), (80, 24)).contains("keyboard layout");
+    assert!(has_hint("й"));
+    assert!(!has_hint("йj") && !has_hint("/й"));
+}

@@ -61,13 +61,9 @@ fn suggestions_can_be_hidden_and_shown_again() {
 fn newest_result_comes_to_the_front() {
     let (mut lab, mut view) = sandbox();
     view.focus_on(Panel::Trace);
-    lab.command("verify");
-    view.sync_with_sandbox(&lab.model);
-    assert_eq!(view.focus, Panel::Cluster);
-    assert!(picture(&lab.model, &view, (80, 24)).contains("[Writes]"));
-
     lab.command("readers 2");
     view.sync_with_sandbox(&lab.model);
+    assert_eq!(view.focus, Panel::Cluster);
     assert!(picture(&lab.model, &view, (80, 24)).contains("[Reads]"));
 }
 

@@ -91,7 +91,11 @@ pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps:
 
     let diagnosis = until_cause(harness, node, cause).await;
     println!("{diagnosis:#?}");
-    assert!(!screen(harness).contains("no faults"), "{}", screen(harness));
+    assert!(
+        !screen(harness).contains(crate::support::phrases::ALL_IS_WELL),
+        "{}",
+        screen(harness)
+    );
 
     // A diverged standby has an event of its own in the journal.
     let is_in_journal = |lab: &Lab| {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use replab_model::diagnosis::situation::Situation;
+
 use super::screen::{NodeClaims, Screen, SessionClaims, WaitClaims};
 use super::servers::{Sender, ServerSnapshot, Snapshots};
 
@@ -12,6 +14,10 @@ const SILENT_MS: f64 = 1_500.0;
 const RESPONSIVE_MS: f64 = 300.0;
 /// A backend that ends while it is sampled is still listed for a moment.
 const GRACE_MS: u64 = 200;
+/// No link in these labs makes a commit take this long.
+const BLOCKED_MS: f64 = 3_000.0;
+/// Heartbeats that are in transit aren't drawn as lag.
+const HEARTBEAT_BYTES: u64 = 1_024;
 
 /// One mismatch: its kind, and what each side reported.
 #[derive(Clone, Debug)]
@@ -65,7 +71,7 @@ pub fn contradictions(
     of_nodes
         .chain(of_waits)
         .chain(of_sessions)
-        .chain([net.rule(), net.stuck()])
+        .chain([net.rule(), net.stuck(), net.primaries(), net.hidden_wait()])
         .flatten()
         .collect()
 }
@@ -103,6 +109,7 @@ impl<'a> Checker<'a> {
         };
 
         let mut all = vec![role(node, pair), timeline(node, pair), self.paused(node, pair)];
+        all.push(self.bar(node, pair));
         all.extend(slots(node, pair));
         let upstream = node.upstream.as_ref().filter(|up| self.sampled_between(up));
         if let Some(upper) = upstream.and_then(|up| self.pair(up)) {
@@ -141,6 +148,59 @@ impl<'a> Checker<'a> {
             )),
             _ => None,
         }
+    }
+
+    /// A bar never shows WAL that its server doesn't have, and a primary's shows all that it had before.
+    fn bar(&self, node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
+        let end = node.wal?.end.0;
+        // Further down a cascade, the bar is made of several samples.
+        let upstream = node.upstream.as_ref().and_then(|name| self.pair(name));
+        if pair.before.recovery && upstream.is_none_or(|upstream| upstream.before.recovery) {
+            return None;
+        }
+
+        let possible = if pair.before.recovery {
+            0..=pair.after.end + HEARTBEAT_BYTES
+        } else {
+            pair.before.end..=pair.after.end
+        };
+        let text = format!("the bar of {} ends at {end}, and its WAL in {possible:?}", node.name);
+        (!possible.contains(&end)).then(|| finding("bar", text))
+    }
+
+    /// The state line names the servers that accept writes, unless there is just one.
+    fn primaries(&self) -> Option<Finding> {
+        let in_recovery = |name: &str| Some(self.pair(name).filter(|_| self.sampled_between(name))?.before.recovery);
+        let nodes = self.screen.nodes.iter();
+        let writable = nodes.filter(|node| in_recovery(&node.name) == Some(false)).count();
+        let situation = &self.screen.situation;
+        let is_wrong = match situation {
+            Situation::SplitBrain(names) => names.iter().any(|name| in_recovery(name.as_str()) == Some(true)),
+            Situation::NoPrimary(name) => name.iter().any(|name| in_recovery(name.as_str()) == Some(false)),
+            Situation::Ok => writable > 1,
+            _ => false,
+        };
+        is_wrong.then(|| finding("situation", format!("{situation:?}, and {writable} accept writes")))
+    }
+
+    /// Only a split brain and a missing primary matter more than a commit that has been waiting for seconds.
+    fn hidden_wait(&self) -> Option<Finding> {
+        let situation = &self.screen.situation;
+        if matches!(
+            situation,
+            Situation::Blocked { .. } | Situation::SplitBrain(_) | Situation::NoPrimary(_)
+        ) {
+            return None;
+        }
+
+        let (server, _) = self.screen.rule.as_ref()?;
+        let pair = self.pair(server).filter(|_| self.sampled_between(server))?;
+        let (pid, _) = pair.before.waits.iter().find(|(pid, wait)| {
+            #[expect(clippy::float_cmp, reason = "the same statement has the same beginning")]
+            let is_same = pair.after.waits.get(pid).is_some_and(|later| later.began == wait.began);
+            is_same && wait.age > BLOCKED_MS
+        })?;
+        Some(finding("situation", format!("{situation:?}, and pid {pid} is blocked")))
     }
 
     fn rule(&self) -> Option<Finding> {

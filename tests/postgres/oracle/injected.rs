@@ -5,9 +5,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use replab_model::NodeName;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::diagnosis::situation::Situation;
 
 use super::play::{Capture, capture};
 use super::screen::{BACKEND_QUERY, Screen, SlotClaims, WaitClaims};
@@ -85,6 +87,17 @@ async fn without_faults(harness: &mut Harness) {
     });
     assert_detected(&captured, "role", |s| s.node("s1").role = Some("primary".to_owned()));
     assert_detected(&captured, "rule", |s| s.rule = Some(("p".to_owned(), String::new())));
+    let [p, s1] = ["p", "s1"].map(|name| name.parse::<NodeName>().unwrap());
+    for situation in [
+        Situation::NoPrimary(Some(p.clone())),
+        Situation::SplitBrain(vec![p, s1]),
+    ] {
+        assert_detected(&captured, "situation", |s| s.situation = situation);
+    }
+    assert_detected(&captured, "bar", |s| s.node("p").wal.as_mut().unwrap().end.0 -= 100_000);
+    assert_detected(&captured, "bar", |s| {
+        s.node("s1").wal.as_mut().unwrap().end.0 += 100_000;
+    });
     assert_detected(&captured, "timeline", |s| s.node("s2").timeline = Some(2));
     assert_detected(&captured, "behind", |s| s.node("s1").behind = Some(1 << 30));
     assert_detected(&captured, "stream", |s| {
@@ -157,13 +170,15 @@ async fn behind_a_cut(harness: &mut Harness) {
         .until_true("waits on the screen", |m| {
             m.blocked_commits()
                 .iter()
-                .filter(|w| w.listed && w.age_us > 1_000_000)
+                .filter(|w| w.listed && w.age_us > 3_100_000)
                 .count()
                 == 2
         })
         .await;
     let captured = clean_capture(harness).await;
     assert_eq!(captured.screen.waits.len(), 2, "{:?}", captured.screen);
+
+    assert_detected(&captured, "situation", |s| s.situation = Situation::Ok);
 
     // Attributed to another server; waiting for an unlisted standby.
     assert_detected(&captured, "wait", |s| {

@@ -3,12 +3,16 @@
 
 use replab_model::cluster::network::links::LinkFaultKind;
 use replab_model::cluster::nodes::sample::WaitingCommit;
+use replab_model::cluster::replication::wal_extent::WalExtent;
+use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::condition::{QUANTITIES, QuantityValue};
 use replab_model::{Fault, Model, Node, NodeName};
 
 /// Everything that is shown at one moment.
 #[derive(Clone, Debug)]
 pub struct Screen {
+    /// What the state line says.
+    pub situation: Situation,
     pub nodes: Vec<NodeClaims>,
     /// The server whose rule is shown, and the rule as it is shown.
     pub rule: Option<(String, String)>,
@@ -32,6 +36,8 @@ pub struct NodeClaims {
     pub link: Option<String>,
     pub sync_state: Option<String>,
     pub behind: Option<u64>,
+    /// Where its bar ends.
+    pub wal: Option<WalExtent>,
     /// Who paused replay: `nobody`, `person` or `postgresql`.
     pub paused: Option<String>,
     pub slots: Vec<SlotClaims>,
@@ -87,6 +93,7 @@ impl Screen {
     pub fn of(model: Model) -> Self {
         let server = model.write_target_name().map(ToString::to_string);
         Self {
+            situation: model.situation(),
             nodes: model.nodes.iter().map(|n| node(model, n)).collect(),
             rule: server.clone().zip(model.write_target_rule_text().map(str::to_owned)),
             words: model.describe_rule().text,
@@ -121,6 +128,7 @@ fn node(model: Model, node: &Node) -> NodeClaims {
         link: ask("link"),
         sync_state: ask("sync_state"),
         behind: ask("replay_lag").and_then(|b| b.parse().ok()),
+        wal: model.wal_extent(node, node.is_standby().then(|| model.lag_of(node)).as_ref()),
         paused: ask("replay_paused_by"),
         slots: slots
             .map(|s| SlotClaims {

@@ -120,10 +120,11 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         &["docker: POST /containers/replab-1f2e3d4c-p/kill"],
     );
 
-    log(
+    log_kind(
         &mut model,
         190.1,
         Actor::Lab,
+        EntryKind::Exited(name("p")),
         Tone::Bad,
         "p is down; 8 writes have no answer: their outcome is unknown",
         &[],

@@ -7,7 +7,6 @@ use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
 use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Lab, LabStage, Model, NodeName};
 
@@ -124,27 +123,6 @@ pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
     let is_primary = model.primary.as_ref() == Some(&selected);
     let from = if is_primary { None } else { Some(selected) };
     Ok(MemberCommand::Add { name, from }.into())
-}
-
-pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
-    let server = model.write_target_name().ok_or("there is no primary")?;
-    let standbys = model.nodes.iter().filter(|node| node.follows(server));
-    let names: Vec<String> = standbys.map(|node| node.name.to_string()).collect();
-    if names.is_empty() {
-        return Err(format!("{server} has no standby to wait for"));
-    }
-
-    let mut rules = vec![SyncRule::Off, SyncRule::First(1, names.clone())];
-    if names.len() > 1 {
-        rules.push(SyncRule::First(2, names.clone()));
-        rules.push(SyncRule::Any(1, names));
-    }
-
-    let current = model
-        .write_target_rule()
-        .and_then(|in_force| rules.iter().position(|rule| *rule == in_force));
-    let next = current.map_or(0, |i| (i + 1) % rules.len());
-    Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
 pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {

@@ -1,9 +1,9 @@
 //! What the drawings show of a link: its state, its faults and its distance.
 
 use ratatui::style::Style;
-use replab_model::Model;
 use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind};
 use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::{Model, NodeName};
 
 use crate::panels::topology::tree::NodeTree;
 use crate::text::prose;
@@ -31,6 +31,14 @@ impl NodeTree<'_> {
             (LinkStatus::LastKnown { .. }, _) => StreamState::Silent,
             _ => StreamState::Gone,
         }
+    }
+
+    /// Whether a node's link to its upstream has a fault.
+    pub fn has_upstream_link_fault(&self, branch_index: usize) -> bool {
+        let node = self.node(branch_index);
+        let links = &self.model.shared.links;
+        let has_fault = |upstream: &NodeName| links.has_fault(&upstream.clone().into(), &node.name.clone().into());
+        !links.is_healthy() && node.upstream.as_ref().is_some_and(has_fault)
     }
 
     /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
@@ -91,6 +99,10 @@ pub(super) enum StreamState {
 }
 
 impl StreamState {
+    pub fn is_live(self) -> bool {
+        matches!(self, Self::Live { .. })
+    }
+
     pub fn is_busy(self) -> bool {
         matches!(self, Self::Live { is_busy: true })
     }

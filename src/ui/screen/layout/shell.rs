@@ -46,7 +46,8 @@ impl PaneAllocator<'_> {
         }
 
         let (upper, rest) = split_rows(body, body.height * 40 / 100);
-        if body.width < 78 {
+        let rest = self.place_summary(rest);
+        if body.width < 78 || !self.needs_panel_beside_cluster() {
             self.place_panel(Panel::Cluster, upper);
         } else {
             self.lay_out_cluster_and_panel(upper);

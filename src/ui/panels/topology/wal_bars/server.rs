@@ -1,0 +1,348 @@
+//! One server: its name and state, its bar, and a note about the bar's end.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::span;
+use ratatui::style::Style;
+use ratatui::text::{Line, Span};
+use ratatui::widgets::{Block, BorderType, Widget};
+use replab_model::cluster::replication::status::LinkStatus;
+use replab_model::cluster::work::ledger;
+use replab_model::vocabulary::text::count_with_noun;
+use replab_model::{Model, Node};
+
+use super::bar::{self, BarLook, BarShape, Emphasis};
+use super::{BOXED, Common, Row, is_plain_standby};
+use crate::panels::topology::card::{NodeCard, fit_note};
+use crate::panels::topology::tree::NodeTree;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::View;
+use crate::widgets::plot::fill_row;
+use crate::widgets::{self, draw_text_at, node_badge};
+
+/// A healthy standby's lag is only noted from this many bytes on, or it would come and go all the time.
+const NOTABLE_LAG_BYTES: u64 = 8 * 1024;
+
+/// From this width on, a box also has the server's position and timeline.
+const MIN_WIDTH_FOR_POSITION: u16 = 110;
+
+/// In a single line: the columns for a state such as "no answer", and for the longest name.
+const STATE_WIDTH: u16 = 9;
+const MAX_NAME_WIDTH: u16 = 12;
+
+const LEASE_GAUGE_WIDTH: u64 = 6;
+
+pub(super) fn name_column_width(model: Model) -> u16 {
+    let longest = model.node_names().map(|name| name.as_str().len()).max().unwrap_or(0);
+    (longest as u16).min(MAX_NAME_WIDTH) + STATE_WIDTH + 5
+}
+
+pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Common, view: &View) {
+    let theme = &view.theme;
+    let area = row.server;
+    let model = tree.model;
+    let is_selected = tree.is_selected(row.branch, view);
+    let lost = verified_lost_writes(row.node, model);
+    let has_lost_writes = lost > 0 || (bytes_beyond_fork(row) > 0 && model.has_lost_writes_in_last_promotion());
+    let alarm = if has_lost_writes && !row.node.is_restored {
+        Some(theme.bad)
+    } else {
+        alarm_style(row, model, theme)
+    };
+
+    if area.height >= BOXED {
+        draw_box(buf, row, alarm, theme);
+    }
+
+    let mut title = title_line(row, model, alarm, is_selected, theme);
+    let (title_area, bar_area, mut note_area) = if area.height > 1 {
+        title.extend(lease_spans(row.node, model, theme));
+        divide_lines(area, title.width() as u16)
+    } else {
+        divide_line(area, common.name_width)
+    };
+    if prose::loses_text(&title, title_area.width.into()) {
+        title.spans.truncate(2);
+    }
+    widgets::line(buf, title_area, title);
+
+    if let Some(extent) = row.extent {
+        let emphasis = Emphasis {
+            is_held_back: row.is_awaited || (row.status.is_some() && is_stopped(row)),
+            has_lost_writes: lost > 0,
+        };
+        let shape = BarShape::of(extent, &common.scale, bar_area.width, emphasis);
+        bar::render(buf, bar_area, shape, &look(row, alarm, theme));
+        if area.height == 1 {
+            let filled = if shape.overhang > shape.received {
+                shape.overhang
+            } else {
+                shape.replayed
+            };
+            note_area.x += filled;
+            note_area.width -= filled;
+        }
+        draw_own_timeline(buf, bar_area, row, model, common, view);
+    }
+
+    if shows_position(row, view) {
+        draw_position(buf, row, tree, theme);
+    }
+
+    let (note, style) = note(row, tree, lost, theme);
+    let note = fit_note(&note, note_area.width.saturating_sub(2).into());
+    if !note.is_empty() {
+        let style = style.or(alarm).unwrap_or(theme.dim);
+        widgets::draw_right_aligned(buf, note_area, Line::from(span!(style.not_bold(); " {note} ")));
+    }
+}
+
+/// The areas of the title, the bar and the note, if the bar has a line of its own.
+fn divide_lines(area: Rect, title_width: u16) -> (Rect, Rect, Rect) {
+    let is_boxed = area.height >= BOXED;
+    let top = widgets::inset_horizontally(widgets::top_rows(area, 1), is_boxed.into());
+    let bar = widgets::inset_horizontally(top, 1);
+    let title_width = title_width.min(top.width);
+    let note = Rect {
+        x: top.x + title_width,
+        width: top.width - title_width,
+        ..top
+    };
+    (top, Rect { y: area.y + 1, ..bar }, note)
+}
+
+/// The same for a single line. The note may cover the part of the bar that the server hasn't replayed.
+fn divide_line(area: Rect, name_width: u16) -> (Rect, Rect, Rect) {
+    let name_width = name_width.min(area.width * 2 / 3);
+    let rest = Rect {
+        x: area.x + name_width,
+        width: area.width - name_width,
+        ..area
+    };
+    let title = Rect {
+        width: name_width,
+        ..area
+    };
+    let bar = Rect {
+        width: rest.width.saturating_sub(1),
+        ..rest
+    };
+    (title, bar, rest)
+}
+
+fn bytes_beyond_fork(row: &Row) -> u64 {
+    row.extent.map_or(0, |extent| extent.bytes_beyond_fork())
+}
+
+/// Whether a standby's WAL or its replay stands still.
+fn is_stopped(row: &Row) -> bool {
+    let is_connected = row
+        .status
+        .is_some_and(|status| matches!(status.link, LinkStatus::Connected(_)));
+    let is_paused = row.node.sample.as_ref().is_some_and(|sample| sample.replay_paused);
+    !is_connected || is_paused
+}
+
+/// Red if the clients are suffering from this server's state, and amber if it only puts them at risk.
+fn alarm_style(row: &Row, model: Model, theme: &Theme) -> Option<Style> {
+    let node = row.node;
+    let is_needed = model.write_target_name() == Some(&node.name);
+    let is_rival = node.is_primary() && node.accepts_writes() && model.primary.as_ref() != Some(&node.name);
+    let is_paused = node.sample.as_ref().is_some_and(|sample| sample.replay_paused) && !node.is_restored;
+
+    if row.is_awaited || is_rival || (is_needed && node.has_failed()) {
+        Some(theme.bad)
+    } else if node.has_failed() || is_paused || (bytes_beyond_fork(row) > 0 && !node.is_restored) {
+        Some(theme.warn)
+    } else {
+        None
+    }
+}
+
+fn is_working_primary(node: &Node) -> bool {
+    node.is_primary() && !node.has_failed()
+}
+
+fn draw_box(buf: &mut Buffer, row: &Row, alarm: Option<Style>, theme: &Theme) {
+    let (kind, usual) = if is_working_primary(row.node) {
+        (BorderType::Thick, theme.primary)
+    } else {
+        (BorderType::Rounded, theme.border)
+    };
+    let style = alarm.unwrap_or(usual).not_bold();
+    Block::bordered()
+        .border_type(kind)
+        .border_style(style)
+        .render(row.server, buf);
+}
+
+fn shows_position(row: &Row, view: &View) -> bool {
+    row.server.height >= BOXED && (view.zoom || row.server.width >= MIN_WIDTH_FOR_POSITION)
+}
+
+/// Writes the server's position and timeline at the left of its lower border, unless the fork is marked there.
+fn draw_position(buf: &mut Buffer, row: &Row, tree: &NodeTree, theme: &Theme) {
+    let card = NodeCard::of(tree, row.branch, theme);
+    let border = widgets::inset_horizontally(widgets::last_row(row.server), 1);
+    let text = format!(" {} {}{} ", card.lsn, card.timeline, card.timeline_creator);
+    let is_free = |x: u16| {
+        buf.cell((x, border.y))
+            .is_some_and(|cell| ["─", "━"].contains(&cell.symbol()))
+    };
+    if !card.lsn.is_empty() && (border.x..border.x + prose::width(&text) as u16).all(is_free) {
+        draw_text_at(buf, border, border.x, border.y, &text, theme.dim.not_bold());
+    }
+}
+
+/// The selection's mark, the glyph with the name, and the state.
+fn title_line(row: &Row, model: Model, alarm: Option<Style>, is_selected: bool, theme: &Theme) -> Line<'static> {
+    let node = row.node;
+    let badge = node_badge::badge_for_node(model, node, theme);
+    let style = alarm.unwrap_or(badge.style).bold();
+    let name_style = if is_selected {
+        style.patch(theme.selected)
+    } else {
+        style
+    };
+
+    let mut line = Line::from(span!(theme.key; "{}", if is_selected { "▸" } else { " " }));
+    line.push_span(span!(name_style; "{} {}", badge.glyph, node.name));
+    let is_old_primary = node.is_primary() && node.has_failed() && model.write_target_name() != Some(&node.name);
+    let is_roomy = row.server.height > 1;
+    line.push_span(span!(style.not_bold(); " {} ", badge.word));
+    if is_old_primary && is_roomy {
+        line.push_span(span!(theme.dim; "· old primary "));
+    }
+    if is_roomy && let Some(region) = model.shared.regions.region(&node.name) {
+        line.push_span(span!(theme.dim; "· {region} "));
+    }
+    line
+}
+
+/// A gauge of Patroni's lease, for the server that holds it.
+fn lease_spans(node: &Node, model: Model, theme: &Theme) -> Vec<Span<'static>> {
+    let Some(patroni) = &model.patroni else {
+        return Vec::new();
+    };
+    let Some(lease) = patroni.lease().filter(|lease| lease.holder == node.name) else {
+        return Vec::new();
+    };
+
+    let style = if patroni.expiring_lease().is_some() {
+        theme.warn
+    } else {
+        theme.good
+    };
+    let share = lease
+        .left_s
+        .saturating_mul(LEASE_GAUGE_WIDTH)
+        .div_ceil(patroni.keys.config.ttl_s.max(1));
+    let filled = share.min(LEASE_GAUGE_WIDTH) as usize;
+    vec![
+        span!(theme.dim; "· lease "),
+        Span::styled("■".repeat(filled), style),
+        span!(theme.dim; "{} ", "·".repeat(LEASE_GAUGE_WIDTH as usize - filled)),
+    ]
+}
+
+/// How many acknowledged writes the last `verify` has found on this server and not on the primary. An old primary that
+/// couldn't be read is the one that acknowledged the missing writes.
+fn verified_lost_writes(node: &Node, model: Model) -> u64 {
+    let Some(verification) = model.current_verification() else {
+        return 0;
+    };
+    match verification.held.get(&node.name) {
+        Some(writes) => ledger::count(writes),
+        None if node.is_primary() && verification.unread == [node.name.clone()] => verification.lost,
+        None => 0,
+    }
+}
+
+fn look(row: &Row, alarm: Option<Style>, theme: &Theme) -> BarLook {
+    let node = row.node;
+    let style = if !node.is_responding() {
+        theme.dim
+    } else if node.is_primary() {
+        theme.primary.not_bold()
+    } else {
+        theme.steps[1]
+    };
+    // Bars in adjacent lines mustn't run together.
+    let solid = if row.server.height == 1 { '▆' } else { '█' };
+    let is_following = row.status.is_some() && bytes_beyond_fork(row) == 0;
+
+    BarLook {
+        solid: (solid, style),
+        overhang: alarm.unwrap_or(theme.dim),
+        missing: is_following.then(|| alarm.unwrap_or(theme.dim)),
+    }
+}
+
+/// While some server is still on an earlier timeline, marks the part of a bar that came after the fork.
+fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, common: &Common, view: &View) {
+    let theme = &view.theme;
+    let scale = &common.scale;
+    let Some((fork, extent)) = common.fork.zip(row.extent) else {
+        return;
+    };
+    let is_on_new_timeline = row.node.history == model.primary_node().and_then(|primary| primary.history);
+    if !is_on_new_timeline || !row.node.is_responding() {
+        return;
+    }
+
+    let from = line.x + scale.columns(fork, line.width);
+    let to = line.x + scale.columns(extent.replayed, line.width);
+    let cells = Rect {
+        x: from,
+        width: to.saturating_sub(from),
+        ..line
+    };
+    buf.set_style(cells, theme.good);
+    if from < to {
+        fill_row(buf, from..from + 1, line.y, '┃', theme.strong);
+    }
+    if row.node.is_primary() && row.server.height >= BOXED {
+        let number = row.node.sample.as_ref().map_or(0, |sample| sample.timeline);
+        let short = format!("┻ timeline {number} ");
+        let long = shows_position(row, view).then(|| format!("{short}forks at {fork} "));
+        let x = from.min(line.right().saturating_sub(1));
+        let label = prose::first_fitting(long.into_iter().chain([short]), (line.right() - x).into());
+        draw_text_at(
+            buf,
+            row.server,
+            x,
+            line.y + 1,
+            label.as_deref().unwrap_or("┻"),
+            theme.primary.not_bold(),
+        );
+    }
+}
+
+/// What the end of the bar means, and its style unless that is the server's.
+fn note(row: &Row, tree: &NodeTree, lost: u64, theme: &Theme) -> (String, Option<Style>) {
+    let model = tree.model;
+    let node = row.node;
+    if node.phase.is_some() || node.is_restored || row.extent.is_none() {
+        let card = NodeCard::of(tree, row.branch, theme);
+        return (card.note, card.warning);
+    }
+    if lost > 0 && row.extent.is_some_and(|extent| extent.fork.is_some()) {
+        return (format!("{} lost", count_with_noun(lost, "write")), None);
+    }
+    if let bytes @ 1.. = bytes_beyond_fork(row) {
+        return (format!("{} diverged", metrics::format_bytes(bytes)), None);
+    }
+
+    let text = match row.status {
+        None if model.primary.as_ref() == Some(&node.name) && node.is_responding() => "newest WAL".to_owned(),
+        None => String::new(),
+        Some(status) => match status.behind {
+            Some(bytes) if bytes >= NOTABLE_LAG_BYTES || (bytes > 0 && !is_plain_standby(tree, row.branch)) => {
+                format!("{} behind", metrics::format_bytes(bytes))
+            }
+            _ => String::new(),
+        },
+    };
+    (text, None)
+}

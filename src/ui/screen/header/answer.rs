@@ -1,0 +1,167 @@
+//! The answer to the last key or command, or other news. For a while, it takes the row of the consequence.
+
+use ratatui::style::Style;
+use replab_model::Model;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
+use replab_model::diagnosis::situation::Situation;
+use replab_model::lessons::script::{Script, Step};
+
+use crate::panels::journal;
+use crate::panels::lesson::text::without_answer;
+use crate::screen::layout::ScreenLayout;
+use crate::text::metrics;
+use crate::view::{Panel, View};
+use crate::widgets::{tone, tone_glyph};
+
+/// For how long news is shown, in milliseconds. In a lesson, it stays for as long as the text that it belongs to.
+const NEWS_MS: u64 = 8_000;
+
+pub(super) struct Answer {
+    pub text: String,
+    pub style: Style,
+    /// Whether it may cover a part of the panels, if it doesn't fit into its row.
+    pub must_be_whole: bool,
+}
+
+impl Answer {
+    /// The warning about an unsaved hand-in; else the answer to the last key; else the journal's news.
+    pub fn current(screen: &ScreenLayout, situation: &Situation, model: Model, view: &View) -> Option<Self> {
+        if let Some(why) = &view.hand_in_error {
+            return Some(Self {
+                text: format!("✖ Your hand-in isn't saved: {why}. Keep the lab open while replab retries."),
+                style: view.theme.bad,
+                must_be_whole: true,
+            });
+        }
+        if let Some(toast) = &view.toast {
+            let text = format!("{} {}", tone_glyph(toast.tone), toast.text);
+            return Some(Self {
+                text: text.trim_start().to_owned(),
+                style: tone(&view.theme, toast.tone),
+                must_be_whole: true,
+            });
+        }
+        if view.hides_panels(model) {
+            return None;
+        }
+
+        let entry = latest_news(situation, model)?;
+        let mut text = without_answer(model, entry.sentences());
+        if matches!(&entry.kind, EntryKind::Command(command) if command.is_burst()) {
+            let acked = model.writer.unfinished_burst.map_or(0, |burst| burst.acked);
+            text += &format!(" · {} acknowledged so far", metrics::format_count(acked));
+        }
+
+        let is_in_journal = screen
+            .pane(Panel::Journal)
+            .is_some_and(|pane| journal::fits_entry(pane.area, entry, model));
+        Some(Self {
+            text,
+            style: tone(&view.theme, entry.tone),
+            must_be_whole: is_unexpected_failure(entry, model) && !is_in_journal,
+        })
+    }
+}
+
+/// The journal's entries, the newest first. A lesson only has those about its current text that it doesn't hide.
+pub(super) fn entries_to_show(model: Model<'_>) -> impl Iterator<Item = &JournalEntry> {
+    let journal = &model.shared.journal;
+    let script = model.shared.script.as_ref();
+    let first = script.and_then(first_entry_for_text).unwrap_or(0);
+    let hidden = script.map(Script::hidden_journal_entries);
+
+    let numbered = (first..journal.total_entries_written())
+        .rev()
+        .zip(journal.entries().rev());
+    let visible = numbered.filter(move |(number, _)| !hidden.as_ref().is_some_and(|all| all.contains(*number)));
+    visible.map(|(_, entry)| entry)
+}
+
+/// The number of the first journal entry that can be about the lesson's current text.
+fn first_entry_for_text(script: &Script) -> Option<usize> {
+    let earlier = &script.steps[..script.displayed_text_index()?];
+    let previous_text = earlier.iter().rposition(Step::is_text)?;
+    Some(script.results.get(previous_text)?.after)
+}
+
+/// The newest entry that says more than the rest of the screen, unless a command or a failure has come after it.
+fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a JournalEntry> {
+    let is_current = |entry: &&JournalEntry| model.shared.script.is_some() || is_recent(entry, model);
+    for entry in entries_to_show(model).take_while(is_current) {
+        if !is_drawn(entry, situation, model) {
+            return Some(entry);
+        }
+        let is_new_finding = matches!(entry.kind, EntryKind::Finding(..)) && entry.tone != Tone::Good;
+        if matches!(entry.kind, EntryKind::Command(_)) || is_new_finding || entry.tone == Tone::Bad {
+            return None;
+        }
+    }
+    None
+}
+
+fn is_recent(entry: &JournalEntry, model: Model) -> bool {
+    model.shared.now.ms_since(entry.at) < NEWS_MS
+}
+
+/// Whether the entry is about a state that the state line, the title or the cluster's drawing shows while it lasts.
+fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
+    match &entry.kind {
+        EntryKind::Command(command) | EntryKind::CommandDone(command) => {
+            let is_running = model.shared.ops.values().any(|op| op.command.as_ref() == Some(command));
+            is_running || is_effect_drawn(command.split_group().1, entry.actor, situation, model)
+        }
+        kind => matches!(
+            kind,
+            EntryKind::BringUp
+                | EntryKind::Engine
+                | EntryKind::DiskFloor
+                | EntryKind::Started(_)
+                | EntryKind::Exited(_)
+                | EntryKind::Reachability(_)
+                | EntryKind::Finding(..)
+                | EntryKind::PrimaryChanged
+                | EntryKind::SecondPrimary(_)
+                | EntryKind::RoleChanged(_)
+                | EntryKind::UpstreamChanged(_)
+                | EntryKind::LinkState(_)
+                | EntryKind::RuleChanged(_)
+                | EntryKind::BlockedCommits(_)
+                | EntryKind::ProbeRefused
+                | EntryKind::PrimaryFailed
+                | EntryKind::Fencing
+                | EntryKind::ElectionWaits
+                | EntryKind::Elected
+                | EntryKind::HandoverTimings
+                | EntryKind::LeaderKey
+                | EntryKind::PatroniLog(_)
+                | EntryKind::EtcdQuorum
+                | EntryKind::WriterTarget
+        ),
+    }
+}
+
+fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: Model) -> bool {
+    if *command == Command::VERIFY {
+        return matches!(situation, Situation::LostWrites(..));
+    }
+    // A lesson's own shell commands and writes only prepare its next text.
+    if command.shell_script().is_some() {
+        return model.shared.script.is_some() && actor != Actor::User;
+    }
+    if command.is_burst() {
+        return actor == Actor::Script;
+    }
+
+    let promotes_copy = command
+        .promoted_standby()
+        .is_some_and(|name| model.is_restored_copy(name));
+    command.only_sets_drawn_state() && !promotes_copy
+}
+
+/// Whether the entry reports a failure that no lesson explains.
+fn is_unexpected_failure(entry: &JournalEntry, model: Model) -> bool {
+    let is_playing = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
+    let is_explained = entry.actor == Actor::Script || (entry.actor == Actor::Lab && is_playing);
+    entry.tone == Tone::Bad && !is_explained && is_recent(entry, model)
+}

@@ -1,0 +1,235 @@
+//! The row below the state line: what follows from the situation.
+
+use replab_model::cluster::failover::detector::FailoverCause;
+use replab_model::cluster::failover::handover::HandoverKind;
+use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
+use replab_model::cluster::replication::takeover::Takeover;
+use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::diagnosis::situation::{Loss, Situation, Trouble};
+use replab_model::lessons::script::Script;
+use replab_model::vocabulary::terms::CommitLevel;
+use replab_model::vocabulary::text::{joined, singular_or_plural};
+use replab_model::{Fault, Model, Node, NodeName};
+
+use super::headline::describe_trouble;
+use super::{answer, measured_effect};
+use crate::panels::commits;
+use crate::panels::lesson::text::without_answer;
+use crate::text::metrics;
+
+/// The sentence in several forms, the longest first. `model` is the group that the situation is about.
+pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
+    if let Some((_, why)) = &model.shared.engine_down {
+        return vec![why.clone()];
+    }
+    if let Some(countdown) = describe_election(model).or_else(|| describe_lease(model)) {
+        return vec![countdown];
+    }
+    if let Some(script) = &model.shared.script {
+        return Vec::from_iter(sentence_in_lesson(situation, script, model));
+    }
+
+    let is_serving = matches!(situation, Situation::Ok | Situation::Fault(_));
+    if is_serving && let Some(effect) = &model.commit_cost.effect {
+        return measured_effect::sentences(effect).to_vec();
+    }
+
+    let sentence = match situation {
+        Situation::Stale(_) | Situation::Resetting => None,
+        Situation::SplitBrain(_) => Some("Only one server's writes can be kept.".to_owned()),
+        Situation::NoPrimary(_) => explain_finding(situation, model).or_else(|| describe_way_out(model)),
+        Situation::Blocked { .. } => commits::describe_outlook(model, false).map(with_full_stop),
+        Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
+        Situation::LostWrites(_, loss) => describe_lost_writes(model, *loss),
+        Situation::FailedOver(..) => describe_unlogged_tables(model)
+            .or_else(|| describe_other_troubles(model))
+            .or_else(|| describe_commit_wait(model)),
+        Situation::Fault(troubles) if matches!(troubles[..], [Trouble::Finding(_), ..]) => {
+            explain_finding(situation, model).or(Some("`why` has the evidence, and the next step.".to_owned()))
+        }
+        Situation::Fault(_) => explain_finding(situation, model)
+            .or_else(|| describe_timeout(model))
+            .or_else(|| describe_commit_wait(model)),
+        Situation::Ok => describe_commit_wait(model),
+    };
+    Vec::from_iter(sentence)
+}
+
+/// A lesson explains what will happen and what to do, or asks about it. So this only adds what was observed.
+fn sentence_in_lesson(situation: &Situation, script: &Script, model: Model) -> Option<String> {
+    let explanation = match situation {
+        _ if script.is_awaiting_answer() => None,
+        Situation::LostWrites(_, loss) => describe_lost_writes(model, *loss),
+        Situation::NoPrimary(_) | Situation::Fault(_) => explain_finding(situation, model),
+        _ => None,
+    };
+    explanation.or_else(|| describe_timeout(model))
+}
+
+/// The election that is waiting, or the countdown of automatic failover.
+fn describe_election(model: Model) -> Option<String> {
+    if let Some(election) = model.waiting_election() {
+        return Some(format!(
+            "The election is waiting for {}.",
+            election.waits_for.join(", ")
+        ));
+    }
+
+    let primary = model.primary.as_ref()?;
+    let (cause, left_ms) = model.ms_until_failover()?;
+    let time = metrics::format_elapsed(left_ms);
+    Some(if cause == FailoverCause::CutOff {
+        format!("{primary} has lost every standby, so the lab fails over in {time}.")
+    } else {
+        format!("Unless {primary} answers, the lab fails over in {time}.")
+    })
+}
+
+fn describe_lease(model: Model) -> Option<String> {
+    let patroni = model.patroni.as_ref()?;
+    if !patroni.has_quorum() && model.shared.script.is_none() {
+        return Some("etcd has no quorum, so no node can renew or take the lease.".to_owned());
+    }
+    let lease = patroni.expiring_lease()?;
+    Some(format!("{}'s lease expires in {} s.", lease.holder, lease.left_s))
+}
+
+/// When PostgreSQL will notice a silent fault.
+fn describe_timeout(model: Model) -> Option<String> {
+    let left_ms = model.troubles().iter().find_map(|trouble| match trouble {
+        Trouble::Fault(fault) => model.ms_until_fault_noticed(fault),
+        _ => None,
+    })?;
+    Some(format!(
+        "PostgreSQL notices the silence in {}.",
+        metrics::format_elapsed(left_ms)
+    ))
+}
+
+/// What will end the time without a primary.
+fn describe_way_out(model: Model) -> Option<String> {
+    if let Some(handover) = model.active_handover() {
+        let name = if handover.kind == HandoverKind::Switchover {
+            "switchover"
+        } else {
+            "failover"
+        };
+        return Some(format!("A {name} is in progress."));
+    }
+    if let Some(group) = &model.writer.away {
+        return Some(format!("Its clients are writing to group {group} meanwhile."));
+    }
+    if let Some(rival) = model.rival_primaries().next() {
+        return Some(format!(
+            "{} would accept writes, but it has another history.",
+            rival.name
+        ));
+    }
+    if let Some(patroni) = &model.patroni {
+        let is_vacant = patroni.current_keys()?.lease.is_none();
+        return is_vacant.then(|| "No node holds the leader key.".to_owned());
+    }
+
+    Some(match model.takeover() {
+        None => "There is no standby to promote.".to_owned(),
+        Some(Takeover::WaitsFor(_)) => "Too few standbys are responding for a safe failover.".to_owned(),
+        Some(Takeover::By { node, .. }) if model.takeover_risk().is_some() => {
+            format!("A failover to {node} could lose synchronous writes.")
+        }
+        Some(Takeover::By { node, .. }) => format!("Nobody can write. A failover would promote {node}."),
+    })
+}
+
+fn describe_lost_writes(model: Model, loss: Loss) -> Option<String> {
+    let verification = match loss {
+        Loss::Counted(_) => model.current_verification()?,
+        Loss::Estimated(LossEstimate::Wal(_)) => return Some("The lab can't count your own commits.".to_owned()),
+        Loss::Estimated(_) => return Some("This is an estimate, until the writes are counted.".to_owned()),
+    };
+
+    let stranded = metrics::format_count(verification.stranded);
+    let are = singular_or_plural(verification.stranded, "is", "are");
+    let holders = joined(verification.held.keys(), " and ");
+    let unread = joined(&verification.unread, " and ");
+    let whereabouts = match (holders.is_empty(), unread.is_empty()) {
+        (true, true) => String::new(),
+        (true, false) => format!("{unread} may still have them. "),
+        (false, true) => format!("{stranded} of them {are} still on {holders}. "),
+        (false, false) => format!("{stranded} {are} still on {holders}, and {unread} may have more. "),
+    };
+    Some(format!("{whereabouts}{}.", verification.describe_guarantee()))
+}
+
+fn describe_unlogged_tables(model: Model) -> Option<String> {
+    let handover = model
+        .handovers
+        .last()
+        .filter(|handover| handover.new == model.primary)?;
+    let tables = &handover.unlogged_tables;
+    (!tables.is_empty()).then(|| format!("▲ These unlogged tables are empty now: {}", tables.join(", ")))
+}
+
+/// What is wrong after a failover, except for the former primary that caused it.
+fn describe_other_troubles(model: Model) -> Option<String> {
+    let is_former_primary = |name: &NodeName| model.node(name).is_some_and(Node::is_primary);
+    let mut troubles = model.troubles();
+    troubles.retain(|trouble| match trouble {
+        Trouble::Fault(Fault::Down(name) | Fault::Frozen(name)) => !is_former_primary(name),
+        _ => true,
+    });
+    (!troubles.is_empty()).then(|| format!("▲ {}", joined(troubles.iter().map(describe_trouble), "; ")))
+}
+
+/// The journal's explanation of a finding that is still there, without what the state line says.
+fn explain_finding(situation: &Situation, model: Model) -> Option<String> {
+    if model.nodes.iter().all(|node| node.symptoms.is_empty()) {
+        return None;
+    }
+
+    let mut findings = model.findings();
+    findings.retain(|finding| match situation {
+        Situation::NoPrimary(primary) => primary.as_ref() == Some(&finding.node.name),
+        _ => finding.symptom == Symptom::Down || model.needs_badge(finding),
+    });
+
+    let is_ongoing = |entry: &&JournalEntry| {
+        let EntryKind::Finding(name, symptom) = &entry.kind else {
+            return false;
+        };
+        let finding = findings
+            .iter()
+            .find(|finding| finding.node.name == *name && finding.symptom == *symptom);
+        let since = finding.and_then(|finding| finding.node.has_symptom_since(*symptom));
+        entry.tone != Tone::Good && since.is_some_and(|since| since <= entry.at)
+    };
+    let entry = answer::entries_to_show(model).find(is_ongoing)?;
+
+    // The first sentence of such an entry is the finding's summary.
+    let text = without_answer(model, entry.sentences());
+    Some(with_full_stop(text.split_once(". ")?.1.to_owned()))
+}
+
+/// What the commits of the lab's clients wait for.
+fn describe_commit_wait(model: Model) -> Option<String> {
+    let server = model.write_target_name()?;
+    let required = model.required_standbys();
+    let awaited = required.describe();
+    Some(match model.writer.plan.level {
+        CommitLevel::Off => format!("Commits return before they are on {server}'s disk."),
+        level if awaited.is_empty() || !level.waits_for_standbys() => match model.group_name {
+            Some(_) => format!("Commits on {server} don't wait for any other server."),
+            None => "Commits don't wait for a standby.".to_owned(),
+        },
+        _ if required.blocked => format!("The next commit would be blocked, because it needs {awaited}."),
+        _ => format!("Each commit waits for {awaited}."),
+    })
+}
+
+fn with_full_stop(sentence: String) -> String {
+    if sentence.ends_with(['.', '"']) {
+        sentence
+    } else {
+        sentence + "."
+    }
+}

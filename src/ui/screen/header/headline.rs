@@ -1,0 +1,303 @@
+//! The lab's situation in words: the state line, and the shorter sentence for large text.
+
+use ratatui::style::Style;
+use replab_model::cluster::network::links::LinkEnd;
+use replab_model::cluster::replication::sync_rule::CandidateState;
+use replab_model::cluster::symptom::Level;
+use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::diagnosis::situation::{Failover, Loss, Severity, Situation, Trouble};
+use replab_model::lessons::script::Script;
+use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
+use replab_model::{Model, Node, NodeName};
+
+use crate::panels::writes;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::widgets::node_badge;
+
+pub(crate) struct Headline {
+    /// A glyph and a word in capitals, so that the situation is clear without colour.
+    pub label: String,
+    /// What follows the label, in several forms, the longest first.
+    pub texts: Vec<String>,
+    /// A few words that need no label.
+    pub brief: String,
+}
+
+impl Headline {
+    fn new(label: &str, texts: impl IntoIterator<Item = String>, brief: String) -> Self {
+        Self {
+            label: label.to_owned(),
+            texts: texts.into_iter().collect(),
+            brief,
+        }
+    }
+
+    /// `model` is the group that the situation is about.
+    pub fn of(situation: &Situation, model: Model) -> Self {
+        match situation {
+            Situation::Stale(since) => {
+                let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
+                let text = format!(
+                    "What you see may be stale: {} has not answered for {time}",
+                    engine(model)
+                );
+                let brief = "The engine isn't responding".to_owned();
+                Self::new("▲", [text, "What you see may be stale".to_owned()], brief)
+            }
+            Situation::Resetting => {
+                let text = "the lab is building the cluster again".to_owned();
+                Self::new("◌ RESETTING:", [text], "Resetting".to_owned())
+            }
+            Situation::SplitBrain(primaries) => {
+                let brief = format!("{} primaries accept writes", primaries.len());
+                let text = format!("{} accept writes", joined(primaries, " and "));
+                let target = model.writer.plan.target.iter();
+                let with_clients = target.map(|node| format!("{text}; the clients are on {node}"));
+                Self::new(
+                    "✖ SPLIT BRAIN:",
+                    with_clients.chain([text.clone(), brief.clone()]),
+                    brief,
+                )
+            }
+            Situation::NoPrimary(name) => {
+                let text = describe_missing_primary(model, name.as_ref());
+                Self::new("✖ NO PRIMARY:", [text.clone()], text)
+            }
+            Situation::Blocked { commits, longest_us } => blocked(model, *commits, *longest_us),
+            Situation::WritesFail => {
+                let server = model
+                    .writer
+                    .plan
+                    .target
+                    .as_ref()
+                    .map_or("the primary", NodeName::as_str);
+                let brief = "Writes are failing".to_owned();
+                Self::new(
+                    "✖ WRITES FAIL:",
+                    [format!("the clients can't write to {server}")],
+                    brief,
+                )
+            }
+            Situation::LostWrites(Some(failover), loss) => failed_over("✖", failover, *loss),
+            Situation::LostWrites(None, loss) => {
+                let [long, short] = describe_loss(*loss).unwrap_or_default();
+                Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
+            }
+            Situation::FailedOver(failover, loss) => failed_over("◆", failover, *loss),
+            Situation::Fault(troubles) => fault(troubles),
+            Situation::Ok => Self::new("✔ OK", describe_healthy(model), writes::describe_rate(model)),
+        }
+    }
+
+    /// The longest text that fits into so many columns.
+    pub fn text(&self, max_width: usize) -> String {
+        match prose::first_fitting(&self.texts, max_width) {
+            Some(text) => text.clone(),
+            None => prose::shortened(self.texts.last().map_or("", String::as_str), max_width),
+        }
+    }
+}
+
+/// The colour of text about a situation.
+pub(crate) fn severity_style(severity: Severity, theme: &Theme) -> Style {
+    match severity {
+        Severity::Suffering => theme.bad,
+        Severity::AtRisk => theme.warn,
+        Severity::Notice => theme.key,
+        Severity::Fine => theme.good,
+    }
+}
+
+fn engine(model: Model<'_>) -> &str {
+    if model.shared.runtime.is_empty() {
+        "the engine"
+    } else {
+        &model.shared.runtime
+    }
+}
+
+fn describe_missing_primary(model: Model, name: Option<&NodeName>) -> String {
+    let Some(node) = name.and_then(|name| model.node(name)) else {
+        return "no server accepts writes".to_owned();
+    };
+
+    let state = if node.is_frozen() {
+        "is frozen"
+    } else if node.is_down() {
+        "is down"
+    } else if model.is_starting(node) {
+        "is starting"
+    } else {
+        "isn't responding"
+    };
+    format!("{} {state}", node.name)
+}
+
+fn blocked(model: Model, commits: u64, longest_us: u64) -> Headline {
+    let label = match longest_us / 1_000_000 {
+        0 => "■ BLOCKED:".to_owned(),
+        seconds @ ..60 => format!("■ BLOCKED for {seconds} s:"),
+        _ => format!("■ BLOCKED for {}:", metrics::format_micros(longest_us)),
+    };
+    let count = metrics::plural(commits as usize, "commit");
+    let waiting = format!("{count} {} waiting", singular_or_plural(commits, "is", "are"));
+
+    let (awaited, reason) = describe_awaited(model);
+    let mut texts = vec![format!("{waiting} for {awaited}"), waiting];
+    if let Some(reason) = reason
+        && !model.shared.script.as_ref().is_some_and(Script::hides_faults)
+    {
+        texts.insert(0, format!("{}, {reason}", texts[0]));
+    }
+    Headline::new(&label, texts, format!("{count} waiting for {awaited}"))
+}
+
+/// Whom the blocked commits are waiting for, and a clause about what is wrong there.
+fn describe_awaited(model: Model) -> (String, Option<&'static str>) {
+    let required = model.required_standbys();
+    let awaited = required.describe();
+    let Some(server) = model.write_target_name() else {
+        return (awaited, None);
+    };
+
+    if model.shared.links.is_cut(&LinkEnd::Client, &server.clone().into()) {
+        return (server.to_string(), Some("which the clients are cut off from"));
+    }
+    if awaited.is_empty() || model.commits_awaiting_standby().is_empty() {
+        return (server.to_string(), None);
+    }
+    let reason = match (&required.each[..], &required.any) {
+        ([standby], None) => why_standby_is_silent(model, server, standby),
+        _ => None,
+    };
+    (awaited, reason)
+}
+
+fn why_standby_is_silent(model: Model, server: &NodeName, name: &str) -> Option<&'static str> {
+    let node = model.nodes.iter().find(|node| node.connects_as(name));
+    if node.is_some_and(Node::is_frozen) {
+        return Some("which is frozen");
+    }
+    if node.is_some_and(Node::is_down) {
+        return Some("which is down");
+    }
+    if node.is_some_and(|node| model.is_link_cut(server, &node.name)) {
+        return Some("which is cut off");
+    }
+
+    let candidates = model.sync_candidates(&model.write_target_rule()?);
+    let candidate = candidates.iter().find(|candidate| candidate.name == name)?;
+    match candidate.state {
+        None | Some(CandidateState::Disconnected) => Some("which isn't connected"),
+        Some(CandidateState::Paused) => Some("whose replay is paused"),
+        Some(_) => None,
+    }
+}
+
+fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
+    let verb = if failover.is_switchover { "SWITCHED" } else { "FAILED" };
+    let label = format!("{glyph} {verb} OVER to {}", failover.primary);
+    let outage = failover.outage_us.map(metrics::format_micros);
+    let loss_forms = describe_loss(loss);
+
+    let texts = match (&outage, &loss_forms) {
+        (Some(time), Some([long, short])) => vec![
+            format!("after {time} without writes; {long}"),
+            format!("after {time} without writes; {short}"),
+            format!("after {time}; {short}"),
+            format!("· {short}"),
+        ],
+        (Some(time), None) => vec![format!("after {time} without writes"), format!("after {time}")],
+        (None, Some(forms)) => forms.iter().map(|text| format!("· {text}")).collect(),
+        (None, None) => Vec::new(),
+    };
+
+    let brief = match loss_forms {
+        Some([long, _]) if loss.is_loss() => capitalize(&long),
+        _ => format!("{} over to {}", capitalize(&verb.to_lowercase()), failover.primary),
+    };
+    Headline::new(&label, texts, brief)
+}
+
+/// A long and a short form; None if nothing is known.
+fn describe_loss(loss: Loss) -> Option<[String; 2]> {
+    let with_count = |prefix: &str, writes: u64| {
+        let are = singular_or_plural(writes, "is", "are");
+        let long = metrics::plural(writes as usize, "acknowledged write");
+        let short = metrics::plural(writes as usize, "write");
+        [format!("{prefix}{long} {are} lost"), format!("{prefix}{short} lost")]
+    };
+    let forms = |long: &str, short: &str| [long.to_owned(), short.to_owned()];
+
+    Some(match loss {
+        Loss::Counted(0) => forms("the clients lost no write", "no write lost"),
+        Loss::Estimated(LossEstimate::Nothing) => forms("nothing was lost", "nothing lost"),
+        Loss::Counted(writes) => with_count("", writes),
+        Loss::Estimated(LossEstimate::NothingIfSynchronous) => {
+            forms("no synchronous commit was lost", "no sync commit lost")
+        }
+        Loss::Estimated(LossEstimate::About(0)) => forms("probably nothing was lost", "probably nothing lost"),
+        Loss::Estimated(LossEstimate::About(writes)) => with_count("about ", writes),
+        Loss::Estimated(LossEstimate::AtLeast(writes)) => {
+            let [long, short] = with_count("about ", writes);
+            [format!("{long}, and perhaps your own"), format!("{short}, or more")]
+        }
+        Loss::Estimated(LossEstimate::Wal(bytes)) => {
+            let wal = format!("{} of WAL", metrics::format_bytes(bytes));
+            [format!("{wal} is lost, and any commits in it"), format!("{wal} lost")]
+        }
+        Loss::Estimated(LossEstimate::Unknown) => return None,
+    })
+}
+
+/// Names as many troubles as fit, and counts the others.
+fn fault(troubles: &[Trouble]) -> Headline {
+    let label = match troubles.first() {
+        Some(Trouble::Finding(badge)) if badge.level == Level::Warning => "▲ WARNING:",
+        Some(Trouble::Finding(_) | Trouble::LowDisk(_)) => "▲ PROBLEM:",
+        _ => "▲ FAULT:",
+    };
+
+    let all: Vec<String> = troubles.iter().map(describe_trouble).collect();
+    let with_first = |count: usize| match all.len() - count {
+        0 => all.join("; "),
+        rest => format!("{}; and {rest} more", all[..count].join("; ")),
+    };
+    let mut texts: Vec<String> = (1..=all.len()).rev().map(with_first).collect();
+    texts.extend(all.first().cloned());
+    Headline::new(label, texts, all.first().cloned().unwrap_or_default())
+}
+
+pub(super) fn describe_trouble(trouble: &Trouble) -> String {
+    match trouble {
+        Trouble::LowDisk(free) => format!(
+            "only {} of disk is free, so the writer is paused",
+            metrics::format_bytes(*free)
+        ),
+        Trouble::Fault(fault) => node_badge::describe_fault(fault),
+        Trouble::LeaseNotRenewed(holder) => format!("{holder}'s lease isn't being renewed"),
+        Trouble::NoLeader => "no leader".to_owned(),
+        Trouble::Finding(badge) => badge.summary.clone(),
+    }
+}
+
+fn describe_healthy(model: Model) -> Vec<String> {
+    if model.shared.primaries.len() > 1 {
+        return vec![format!("{} primaries accept writes", model.shared.primaries.len())];
+    }
+    let Some(primary) = model.write_target_name() else {
+        return Vec::new();
+    };
+
+    let short = format!("{primary} is the primary");
+    let is_streaming = |node: &&Node| node.is_standby() && node.receiver().is_some();
+    match model.nodes.iter().filter(is_streaming).count() {
+        0 => vec![short],
+        count => {
+            let are = singular_or_plural(count as u64, "is", "are");
+            let standbys = metrics::plural(count, "standby");
+            vec![format!("{short}, and {standbys} {are} streaming"), short]
+        }
+    }
+}

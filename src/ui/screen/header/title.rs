@@ -1,0 +1,201 @@
+//! The first line: the rule and other settings, a running command, and the clock.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
+use ratatui::style::Style;
+use ratatui::text::{Line, Span};
+use replab_model::lessons::script::Script;
+use replab_model::vocabulary::terms::CommitLevel;
+use replab_model::{LabStage, Model, Node};
+
+use crate::panels::rule_text;
+use crate::text::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{Medium, View};
+use crate::widgets::{self, spinner_frame};
+
+/// On a narrower screen, the rule needs that key's room.
+const MIN_WIDTH_FOR_GROUP_KEY: u16 = 70;
+/// From this width on, a sandbox's line also has the version and the runtime.
+const MIN_WIDTH_FOR_VERSION: u16 = 130;
+/// A running command gets at most this many columns, and is left out if fewer than the minimum are free.
+const MAX_COMMAND_WIDTH: usize = 40;
+const MIN_COMMAND_WIDTH: usize = 16;
+
+pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let theme = &view.theme;
+    buf.set_style(area, theme.badge);
+
+    let has_keys = view.medium == Medium::Terminal;
+    let mut right = clock_line(model, view);
+    if has_keys {
+        right.push_span(Span::styled("  ? help ", theme.dim));
+    }
+    let available = usize::from(area.width).saturating_sub(right.width() + 1);
+
+    let key = if has_keys && area.width >= MIN_WIDTH_FOR_GROUP_KEY {
+        " (g: next)"
+    } else {
+        ""
+    };
+    let group = model
+        .group_name
+        .as_ref()
+        .map_or(String::new(), |name| format!(" · group {name}{key}"));
+    let mut left = line![span!(theme.strong; " replab{group}")];
+
+    let (rule, stale_note, style) = if view.hides_panels(model) {
+        (String::new(), "", theme.dim)
+    } else {
+        sync_rule_label(model, theme)
+    };
+    // A long rule is cut, but never the note that it may be old.
+    let shown = prose::clip(&rule, available.saturating_sub(left.width() + 3 + stale_note.len())) + stale_note;
+    left.extend([
+        Span::styled(if rule.is_empty() { "" } else { " · " }, theme.dim),
+        Span::styled(shown, style),
+    ]);
+
+    add_notes(&mut left, unusual_settings(model, view), available, theme);
+
+    let command = running_command(model, view, available.saturating_sub(left.width()));
+    let available = available.saturating_sub(command.as_ref().map_or(0, Span::width));
+    right.spans.splice(0..0, command);
+    if area.width >= MIN_WIDTH_FOR_VERSION || model.shared.stage != LabStage::Live || model.shared.script.is_some() {
+        add_notes(&mut left, version_and_runtime(model), available, theme);
+    }
+
+    widgets::line(buf, area, left);
+    widgets::draw_right_aligned(buf, area, right);
+}
+
+/// Whether a task hides what the lab is doing.
+pub(super) fn is_secret(model: Model, view: &View) -> bool {
+    view.hides_panels(model) || model.shared.script.as_ref().is_some_and(Script::is_preparing_in_secret)
+}
+
+/// Appends those notes with which the line stays within `max_width` columns.
+fn add_notes(line: &mut Line<'static>, notes: Vec<Span<'static>>, max_width: usize, theme: &Theme) {
+    for note in notes {
+        if line.width() + note.width() + 3 <= max_width {
+            line.extend([Span::styled(" · ", theme.dim), note]);
+        }
+    }
+}
+
+fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
+    let theme = &view.theme;
+    let mut notes = Vec::new();
+    if model.shared.stage != LabStage::Live || is_secret(model, view) {
+        return notes;
+    }
+
+    let level = model.writer.plan.level;
+    if level != CommitLevel::On && model.shared.script.is_none() {
+        notes.push(span!(theme.strong; "commit {level}"));
+    }
+    // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
+    if !model.heartbeat {
+        notes.push(span!(theme.warn; "heartbeat off"));
+    }
+    if model.detector.auto.is_some() {
+        notes.push(span!(theme.info; "auto-failover"));
+    }
+    notes
+}
+
+fn version_and_runtime(model: Model) -> Vec<Span<'static>> {
+    let mut notes = Vec::new();
+    if !model.shared.postgres.is_empty() {
+        notes.push(span!("PostgreSQL {}", model.shared.postgres));
+    }
+    if !model.shared.runtime.is_empty() {
+        notes.push(Span::raw(model.shared.runtime.clone()));
+    }
+    notes
+}
+
+/// The oldest command in progress. A statement that a lesson repeats would flicker; the lesson's panel has it.
+fn running_command(model: Model, view: &View, max_width: usize) -> Option<Span<'static>> {
+    if max_width < MIN_COMMAND_WIDTH || is_secret(model, view) {
+        return None;
+    }
+
+    let op = model.shared.ops.values().find(|op| !op.is_retry)?;
+    let state = if op.deferred {
+        "waits".to_owned()
+    } else {
+        metrics::format_elapsed(model.shared.now.ms_since(op.since))
+    };
+    let command_width = max_width
+        .min(MAX_COMMAND_WIDTH)
+        .saturating_sub(prose::width(&state) + 6);
+    let whole = op.command.as_ref()?.to_string();
+    let command = Some(prose::fitting_words(&whole, command_width)).filter(|words| !words.is_empty())?;
+    Some(span!(view.theme.info; "{} {command} {state}  ", spinner_frame(model.shared.now)))
+}
+
+fn clock_line(model: Model, view: &View) -> Line<'static> {
+    let theme = &view.theme;
+    // A page leaves out the time in which a text was read, so it has a clock of its own.
+    if view.medium == Medium::Page {
+        // A viewer's page says itself whether it shows the present.
+        let (word, style) = if view.past.is_some() {
+            ("recorded", theme.badge_warn)
+        } else {
+            ("at", theme.strong)
+        };
+        return line![span!(style; " {word} {} ", model.shared.now.format_elapsed())];
+    }
+
+    if let Some(past) = &view.past {
+        return crate::past::replay_clock_line(past, theme);
+    }
+
+    let (glyph, word, style) = match &model.shared.stage {
+        LabStage::Starting => (spinner_frame(model.shared.now), "starting", theme.info),
+        LabStage::Failed(_) => ("✖", "failed", theme.bad),
+        LabStage::Live if model.shared.engine_down.is_some() => ("▲", "stale", theme.bad),
+        LabStage::Live => ("●", "live", theme.good),
+    };
+
+    let mut line = Line::default();
+    if let Some(audience) = &view.audience {
+        line.push_span(Span::styled(audience.attendance_summary() + "  ", theme.info));
+    }
+    if let Some(pair) = &view.pair {
+        line.push_span(span!(theme.info; "{pair}  "));
+    }
+    if model.shared.read_only {
+        line.push_span(Span::styled("read-only  ", theme.warn));
+    }
+    line.extend([
+        span!(style; "{glyph} {word} "),
+        Span::styled(model.shared.now.format_elapsed(), theme.strong),
+    ]);
+    line
+}
+
+/// The rule of the server that the clients write to, as the server spells it; a note if it may be stale; and their
+/// style.
+fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style) {
+    let is_fresh = model.write_target_node().is_some_and(Node::is_responding) && model.shared.engine_down.is_none();
+    let stale_note = if is_fresh { "" } else { " (last known)" };
+    let prefix = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!("{server}: "));
+
+    match model.write_target_rule_text() {
+        None if model.shared.stage != LabStage::Live => (String::new(), "", theme.dim),
+        None => ("no rule known".to_owned(), "", theme.dim),
+        Some(text) if text.trim().is_empty() => (format!("{prefix}asynchronous"), stale_note, theme.strong),
+        Some(text) => (format!("{prefix}{}", spell_rule(model, text)), stale_note, theme.strong),
+    }
+}
+
+/// Patroni writes a bare name for `FIRST 1`, which wouldn't look like a rule here.
+fn spell_rule(model: Model, text: &str) -> String {
+    match model.write_target_rule() {
+        Some(rule) if model.patroni.is_some() => rule.to_setting_value(),
+        _ => text.trim().to_owned(),
+    }
+}

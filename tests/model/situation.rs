@@ -1,0 +1,202 @@
+//! The lab's situation: which one wins, how long it lasts, and where the screen shows it.
+
+use replab_model::Lab;
+use replab_model::cluster::messages::{InFlight, Msg, WriterPulse};
+use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::rules::Rules;
+use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::diagnosis::incident::lanes::LaneState;
+use replab_model::diagnosis::situation::{Loss, Severity, Situation};
+use replab_ui::input::keys::Key;
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Glyphs, Shade};
+
+use crate::screens::{buffer, picture, press, view};
+use crate::support::models::{self, name};
+use crate::timeline::story::{self, Story};
+
+fn situation(story: &Story) -> Situation {
+    story.lab.model.first_group().situation()
+}
+
+fn state_line(lab: &Lab, view: &View) -> String {
+    picture(lab, view, (80, 24)).lines().nth(1).unwrap().to_owned()
+}
+
+fn healthy() -> Story {
+    let mut story = Story::new(2);
+    story.run(4);
+    story
+}
+
+/// p is cut off from its standbys for three seconds.
+fn cut_off(is_synchronous: bool) -> Story {
+    let mut story = healthy();
+    story.is_synchronous = is_synchronous;
+    story.command("cut p | s1 s2").run(3);
+    story
+}
+
+fn killed(mut story: Story) -> Story {
+    story.command("kill p").run(2);
+    story
+}
+
+fn failed_over(story: Story) -> Story {
+    let mut story = killed(story);
+    story.promote("s1").run(2);
+    story
+}
+
+/// A lab in each situation, with its label and its severity. Those that are worse than a fault have a fault too.
+fn examples() -> Vec<(Lab, &'static str, Severity)> {
+    let stories = vec![
+        (story::split_brain(), "SPLIT BRAIN", Severity::Suffering),
+        (killed(cut_off(true)), "NO PRIMARY", Severity::Suffering),
+        (cut_off(true), "BLOCKED", Severity::Suffering),
+        (failed_over(cut_off(false)), "FAILED OVER", Severity::Suffering),
+        (failed_over(healthy()), "FAILED OVER", Severity::Notice),
+        (cut_off(false), "FAULT", Severity::AtRisk),
+        (healthy(), "OK", Severity::Fine),
+    ];
+    stories
+        .into_iter()
+        .map(|(story, label, severity)| (story.lab.model, label, severity))
+        .collect()
+}
+
+#[test]
+fn the_state_line_names_the_worst_situation_in_its_colour() {
+    let theme = view().theme;
+    for (lab, label, severity) in examples() {
+        assert_eq!(lab.first_group().situation().severity(), severity, "{label}");
+        let style = match severity {
+            Severity::Suffering => theme.badge_bad,
+            Severity::AtRisk => theme.badge_warn,
+            Severity::Notice => theme.badge_info,
+            Severity::Fine => theme.badge_good,
+        };
+        assert_eq!(Some(buffer(&lab, &view(), (80, 24))[(2, 1)].bg), style.bg, "{label}");
+
+        let plain = View {
+            glyphs: Glyphs::Ascii,
+            ..View::new(ColourMode::None, Shade::Dark)
+        };
+        let line = state_line(&lab, &plain);
+        assert!(line.contains(label) && line.is_ascii(), "{line}");
+    }
+}
+
+#[test]
+fn a_lesson_and_its_large_text_have_the_same_situation() {
+    let lab = models::lesson();
+    let mut view = view();
+    assert!(state_line(&lab, &view).contains("8 commits are waiting for s1"));
+    press(&mut view, &lab, Key::Char('Z'));
+    let drawn = picture(&lab, &view, (80, 24));
+    assert!(drawn.contains("waiting for s1"), "{drawn}");
+}
+
+#[test]
+fn bad_news_needs_no_time_to_pass() {
+    let mut story = healthy();
+    story.set_state("s2", NodeState::Frozen);
+    assert!(matches!(situation(&story), Situation::Fault(_)));
+    story.set_state("p", NodeState::Exited(None));
+    assert_eq!(situation(&story), Situation::NoPrimary(Some(name("p"))));
+    assert!(picture(&story.lab.model, &view(), (80, 24)).contains("commits 0/s"));
+}
+
+#[test]
+fn a_failover_keeps_its_result_until_the_next_action() {
+    let mut story = failed_over(healthy());
+    story.run(60);
+    let Situation::FailedOver(failover, _) = situation(&story) else {
+        panic!("{:?}", situation(&story));
+    };
+    assert_eq!(failover.primary, name("s1"));
+    assert!((2_000_000..2_500_000).contains(&failover.outage_us.unwrap()));
+
+    story.verify();
+    assert_eq!(situation(&story), Situation::FailedOver(failover, Loss::Counted(0)));
+    story.command("rate 10");
+    assert!(matches!(situation(&story), Situation::Fault(_)), "p is still down");
+}
+
+#[test]
+fn the_estimate_of_a_loss_gives_way_to_the_count() {
+    let mut story = failed_over(cut_off(false));
+    let Situation::LostWrites(failover, Loss::Estimated(LossEstimate::About(estimate))) = situation(&story) else {
+        panic!("{:?}", situation(&story));
+    };
+    assert!(estimate.abs_diff(60) <= 5, "{estimate}");
+
+    story.verify();
+    assert_eq!(situation(&story), Situation::LostWrites(failover, Loss::Counted(60)));
+}
+
+#[test]
+fn a_loss_is_predicted_after_the_primary_has_died() {
+    let story = killed(cut_off(false));
+    let model = story.lab.model.first_group();
+    assert_eq!(model.estimate_loss(&model.takeover().unwrap()), LossEstimate::About(60));
+}
+
+#[test]
+fn servers_keep_their_rows_and_only_the_old_primary_has_wal_beyond_the_fork() {
+    let rows = |story: &Story, size| {
+        let drawn = picture(&story.lab.model, &view(), size);
+        let row_of = |node: &str| {
+            let titles = ["◆", "◇", "✖"].map(|glyph| format!("{glyph} {node} "));
+            let has_title = |line: &str| titles.iter().any(|title| line.contains(title));
+            drawn.lines().skip(3).position(has_title).unwrap()
+        };
+        let overhang = drawn.lines().skip(3).position(|line| line.contains('▚'));
+        (["p", "s1", "s2"].map(row_of), overhang)
+    };
+
+    for size in [(80, 24), (101, 37), (120, 30), (200, 50)] {
+        let (before, overhang) = rows(&healthy(), size);
+        assert_eq!(overhang, None);
+        assert_eq!(rows(&failed_over(healthy()), size), (before, None));
+        assert_eq!(rows(&failed_over(cut_off(false)), size), (before, Some(before[0] + 1)));
+    }
+}
+
+/// The commits take 600 ms, until one of them has waited for so long.
+fn slow_commits(rules: Rules, age_us: u64) -> Story {
+    let mut story = healthy();
+    story.lab.model.shared.rules = rules;
+    for (commits, age_us) in [(1, 0), (0, 100_000), (0, 350_000), (0, age_us)] {
+        story.lab.msg(Msg::Pulse(WriterPulse {
+            interval_us: 250_000,
+            commits,
+            p50_us: (commits > 0).then_some(600_000),
+            waiting: vec![InFlight {
+                client: 1,
+                seq: 1_000,
+                age_us,
+            }],
+            connected: 1,
+            ..WriterPulse::default()
+        }));
+        story.lab.wait_ms(400);
+    }
+    story
+}
+
+#[test]
+fn a_commit_that_takes_as_long_as_usual_is_not_blocked() {
+    assert_eq!(situation(&slow_commits(Rules::default(), 590_000)), Situation::Ok);
+    let overdue = situation(&slow_commits(Rules::default(), 1_500_000));
+    assert!(matches!(overdue, Situation::Blocked { commits: 1, .. }), "{overdue:?}");
+}
+
+#[test]
+fn a_slow_commit_blocks_the_clients_lane_only_in_older_recordings() {
+    for (rules, is_blocked) in [(Rules::V5, true), (Rules::default(), false)] {
+        let story = slow_commits(rules, 590_000);
+        let mut lanes = story.lab.model.groups[0].incidents.lanes.iter();
+        assert_eq!(lanes.any(|lane| lane.state() == LaneState::Blocked), is_blocked);
+    }
+}
