@@ -42,8 +42,9 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
 
     // A primary dies: its standby takes over, and b receives its writes.
     terminal.command("kill a");
-    until_read(&terminal, "a was killed");
+    until_read(&terminal, "NO PRIMARY: a is down");
     terminal.command("failover in a");
-    until_read(&terminal, "a1 is the primary of a now, and the subscriptions use a1");
+    until_read(&terminal, "FAILED OVER to a1");
+    until_read(&terminal, "a → b streaming");
     leave(&env, &mut terminal);
 }

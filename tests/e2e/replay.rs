@@ -36,7 +36,8 @@ fn a_live_lab_is_rewound_and_resumed() {
         return;
     };
 
-    let mut terminal = Terminal::start(&env, &["up"], SIZE);
+    // Only a wide sandbox shows LSNs.
+    let mut terminal = Terminal::start(&env, &["up"], (160, 45));
     // Counted from here: the clock began with the startup, in whose time there is nothing to see yet.
     let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, phrases::LIVE)));
     terminal.until("seven seconds", |s| (clock(s, phrases::LIVE)? >= up + 7).then_some(()));

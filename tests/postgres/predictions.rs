@@ -329,6 +329,7 @@ async fn a_cancelled_wait_does_not_look_free() {
         return;
     };
     set_up(&mut harness, "p", ["standbys", "first", "on", "cut", "outside"]).await;
+    harness.listen();
     let insert = harness.run("psql -d lab -c 'INSERT INTO replab.own VALUES (1)'");
     let mut client = tokio::process::Command::from(insert).spawn().unwrap();
     let is_blocked = |model: Model| matches!(model.situation(), Situation::Blocked { commits: 1, .. });

@@ -147,7 +147,7 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
     }
     // A lesson's own shell commands and writes only prepare its next text.
     if command.shell_script().is_some() {
-        return model.shared.script.is_some() && actor != Actor::User;
+        return model.shared.script.is_some() && matches!(actor, Actor::Script | Actor::Lab);
     }
     if command.is_burst() {
         return actor == Actor::Script;
