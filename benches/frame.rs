@@ -104,6 +104,8 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
     let mut plain_terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
     let mut view = View {
         size: SIZE,
+        // Otherwise the incident would scroll out of the timeline.
+        zoom: focus == Panel::Timeline,
         ..View::new(ColourMode::Full, Shade::Dark)
     };
     view.focus_on(focus);
