@@ -109,7 +109,8 @@ fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
     match &entry.kind {
         EntryKind::Command(command) | EntryKind::CommandDone(command) => {
             let is_running = model.shared.ops.values().any(|op| op.command.as_ref() == Some(command));
-            is_running || is_effect_drawn(command.split_group().1, entry.actor, situation, model)
+            let actor = issuer_of(command, entry, model);
+            is_running || is_effect_drawn(command.split_group().1, actor, situation, model)
         }
         kind => matches!(
             kind,
@@ -139,6 +140,15 @@ fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
                 | EntryKind::WriterTarget
         ),
     }
+}
+
+/// Who gave the command that an entry is about. The entry with its result is always the lab's.
+fn issuer_of(command: &Command, entry: &JournalEntry, model: Model) -> Actor {
+    let is_start = |other: &&JournalEntry| {
+        other.at <= entry.at && matches!(&other.kind, EntryKind::Command(given) if given == command)
+    };
+    let start = model.shared.journal.entries().rev().find(is_start);
+    start.unwrap_or(entry).actor
 }
 
 fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: Model) -> bool {
