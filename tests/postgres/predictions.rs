@@ -368,3 +368,21 @@ async fn commit_off_does_not_look_free() {
     assert!(matches!(situation, Situation::LostWrites(Some(_), _)), "{situation:?}");
     harness.close().await;
 }
+
+#[lab_test(short)]
+async fn commit_off_loses_nothing_in_a_clean_shutdown() {
+    let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
+        return;
+    };
+    harness.command("commit off").await;
+    harness.command("rate 200").await;
+    observe(&mut harness, 4).await;
+    harness.command("stop p").await;
+    harness.command("failover").await;
+
+    let situation = harness.model().situation();
+    assert!(matches!(situation, Situation::FailedOver(..)), "{situation:?}");
+    let successor = harness.model().primary.as_ref().unwrap().to_string();
+    assert_eq!(count_lost_rows(&mut harness, &successor).await, 0);
+    harness.close().await;
+}

@@ -71,6 +71,9 @@ impl CommandHandler for NodeCommand {
             Self::PowerAction(PowerAction::Stop, _) if *ended.outcome == OpOutput::KilledMeanwhile => {}
             Self::PowerAction(PowerAction::Stop, n) => {
                 model.set_node_state_after(ended.id, n, NodeState::Exited(Some(0)));
+                if model.primary.as_ref() == Some(n) {
+                    model.ledger.acked_wal.record_clean_shutdown();
+                }
             }
             Self::PowerAction(PowerAction::Freeze, n) => model.set_node_state_after(ended.id, n, NodeState::Frozen),
             Self::PowerAction(PowerAction::Start | PowerAction::Restart | PowerAction::Thaw, n) | Self::Raise(n) => {

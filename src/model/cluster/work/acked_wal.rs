@@ -103,6 +103,11 @@ impl AckedWal {
         self.has_cancelled_wait = true;
     }
 
+    /// Records that the primary has written its WAL buffers, as it does when it shuts down.
+    pub(crate) fn record_clean_shutdown(&mut self) {
+        self.unflushed = 0;
+    }
+
     /// Records a sample of the primary, whose WAL ends at `end`. Every standby and subscriber has the WAL up to
     /// `replicated`.
     pub(crate) fn record_sample(&mut self, end: Lsn, commits: CommitsSinceSample, replicated: Lsn) {
