@@ -7,7 +7,8 @@ use std::time::Instant;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::diagnosis::situation::Situation;
+use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::diagnosis::situation::{Loss, Situation};
 use replab_model::{Model, POSTGRES};
 
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
@@ -384,5 +385,23 @@ async fn commit_off_loses_nothing_in_a_clean_shutdown() {
     assert!(matches!(situation, Situation::FailedOver(..)), "{situation:?}");
     let successor = harness.model().primary.as_ref().unwrap().to_string();
     assert_eq!(count_lost_rows(&mut harness, &successor).await, 0);
+    harness.close().await;
+}
+
+#[lab_test(short)]
+async fn verify_does_not_vouch_for_commits_that_it_cannot_count() {
+    let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
+        return;
+    };
+    set_up(&mut harness, "p", ["standbys", "first", "local", "cut", "sql"]).await;
+    write_own_rows(&mut harness, "p", "local", "sql").await;
+    let successor = fail_over(&mut harness).await;
+    harness.command("verify").await;
+
+    assert_eq!(harness.psql(&successor, "SELECT count(*) FROM replab.own").await, "0");
+    let Situation::FailedOver(_, loss) = harness.model().situation() else {
+        panic!("{:?}", harness.model().situation());
+    };
+    assert_eq!(loss, Loss::Estimated(LossEstimate::NothingIfSynchronous));
     harness.close().await;
 }

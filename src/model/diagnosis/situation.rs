@@ -242,13 +242,13 @@ impl Model<'_> {
         if self.shared.script.is_some() {
             return Some(counted.map_or(Loss::Estimated(LossEstimate::Unknown), Loss::Counted));
         }
-        Some(
-            match (counted, promotion.and_then(|change| self.uncounted_loss_by(change))) {
-                (Some(0), Some(bytes)) => Loss::Estimated(LossEstimate::Wal(bytes)),
-                (Some(lost), _) => Loss::Counted(lost),
-                (None, _) => Loss::Estimated(self.estimate_loss_by(promotion?)),
-            },
-        )
+
+        match (counted, promotion) {
+            (Some(0), Some(change)) => Some(self.uncounted_loss_by(change).map_or(Loss::Counted(0), Loss::Estimated)),
+            (Some(lost), _) => Some(Loss::Counted(lost)),
+            (None, Some(change)) => Some(Loss::Estimated(self.estimate_loss_by(change))),
+            (None, None) => None,
+        }
     }
 
     fn has_action_since(self, since: Stamp) -> bool {

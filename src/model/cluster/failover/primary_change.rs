@@ -66,10 +66,18 @@ impl Group {
             .map_or(LossEstimate::Unknown, LossEstimate::from)
     }
 
-    /// The bytes of WAL that the present primary lacks, if they may have commits that `verify` can't count.
-    pub(crate) fn uncounted_loss_by(&self, change: &PrimaryChange) -> Option<u64> {
-        let missing = self.missing_writes_after(change)?;
-        (missing.may_be_more && !self.is_switchover(change)).then_some(missing.bytes)
+    /// What may be lost although `verify` has found every write, because it can't count the commits of other sessions.
+    pub(crate) fn uncounted_loss_by(&self, change: &PrimaryChange) -> Option<LossEstimate> {
+        if self.is_switchover(change) {
+            return None;
+        }
+
+        let uncounted = MissingWrites {
+            writes: 0,
+            ..self.missing_writes_after(change)?
+        };
+        let estimate = LossEstimate::from(uncounted);
+        matches!(estimate, LossEstimate::Wal(_) | LossEstimate::NothingIfSynchronous).then_some(estimate)
     }
 
     /// None until it is known where the present primary's timeline began.
