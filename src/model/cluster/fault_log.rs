@@ -84,7 +84,7 @@ fn active_fault_kinds_and_texts(model: Model) -> Vec<(&'static str, String)> {
 
     let mut active: Vec<_> = faults
         .iter()
-        .map(|fault| (fault_kind_name(fault), describe(fault)))
+        .map(|fault| (fault_kind_name(fault), fault.describe()))
         .collect();
     if model.shared.engine_down.is_some() {
         active.push(("engine-lost", "the engine isn't responding".to_owned()));
@@ -117,25 +117,5 @@ fn fault_kind_name(fault: &Fault) -> &'static str {
         Fault::SegmentLost(_) => "segment-lost",
         Fault::Service(Service::Patroni(_), _) => "patroni",
         Fault::Service(Service::Etcd(_), _) => "etcd",
-    }
-}
-
-fn describe(fault: &Fault) -> String {
-    match fault {
-        Fault::Link(fault) => fault.to_string(),
-        Fault::Isolated(end) => format!("{end} is isolated"),
-        Fault::CutOff(regions) => match &regions[..] {
-            [a, b] => format!("{a} and {b} are cut off from each other"),
-            _ => format!("{} is cut off from all other regions", regions[0]),
-        },
-        Fault::Frozen(n) => format!("{n} is frozen"),
-        Fault::Down(n) => format!("{n} is down"),
-        Fault::ReplayStopped(n, why) => format!("{n} has stopped replaying: {why}"),
-        Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
-        Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
-        Fault::Rival(n) => format!("{n} is a primary too"),
-        Fault::ArchiveFails(n) => format!("archiving is failing on {n}"),
-        Fault::SegmentLost(segment) => format!("the archive is missing {segment}"),
-        Fault::Service(service, state) => format!("{service} is {state}"),
     }
 }

@@ -38,6 +38,27 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// A few words for the state line and for reports.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Link(fault) => fault.to_string(),
+            Self::Isolated(end) => format!("{end} is isolated"),
+            Self::CutOff(regions) => match &regions[..] {
+                [a, b] => format!("{a} and {b} are cut off from each other"),
+                _ => format!("{} is cut off from all other regions", regions[0]),
+            },
+            Self::Frozen(n) => format!("{n} is frozen"),
+            Self::Down(n) => format!("{n} is down"),
+            Self::ReplayStopped(n, why) => format!("{n} has stopped replaying: {why}"),
+            Self::ReplayPaused(n) => format!("replay on {n} is paused"),
+            Self::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
+            Self::Rival(n) => format!("{n} is a primary too"),
+            Self::ArchiveFails(n) => format!("archiving is failing on {n}"),
+            Self::SegmentLost(segment) => format!("the archive is missing {segment}"),
+            Self::Service(service, state) => format!("{service} is {state}"),
+        }
+    }
+
     /// Whether it keeps this node's server from working.
     pub(crate) fn stops(&self, node: &NodeName) -> bool {
         matches!(self, Self::Down(name) | Self::Frozen(name) if name == node)

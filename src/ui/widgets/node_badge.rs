@@ -2,7 +2,7 @@
 
 use ratatui::style::Style;
 use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::{Fault, LabStage, Model, Node};
+use replab_model::{LabStage, Model, Node};
 
 use crate::theme::Theme;
 
@@ -48,25 +48,4 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
 fn is_empty(model: Model, node: &Node) -> bool {
     let is_live = model.shared.stage == LabStage::Live && !model.shared.is_resetting();
     is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
-}
-
-/// A fault in a few words.
-pub(crate) fn describe_fault(fault: &Fault) -> String {
-    match fault {
-        Fault::Link(fault) => format!("link {fault}"),
-        Fault::Isolated(end) => format!("{end} is isolated"),
-        Fault::CutOff(regions) => match &regions[..] {
-            [a, b] => format!("{a} and {b} are cut off from each other"),
-            _ => format!("region {} is cut off", regions[0]),
-        },
-        Fault::Frozen(n) => format!("{n} is frozen"),
-        Fault::Down(n) => format!("{n} is down"),
-        Fault::Service(service, state) => format!("{service} is {state}"),
-        Fault::Rival(n) => format!("{n} is a primary too"),
-        Fault::ArchiveFails(n) => format!("archiving is failing on {n}"),
-        Fault::SegmentLost(segment) => format!("the archive is missing {segment}"),
-        Fault::ReplayStopped(n, why) => format!("{n} stopped replaying: {why}"),
-        Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
-        Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
-    }
 }

@@ -8,12 +8,11 @@ use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::diagnosis::situation::{Failover, Loss, Severity, Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
-use replab_model::{Model, Node, NodeName};
+use replab_model::{Fault, Model, Node, NodeName};
 
 use crate::panels::writes;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
-use crate::widgets::node_badge;
 
 pub(crate) struct Headline {
     /// A glyph and a word in capitals, so that the situation is clear without colour.
@@ -275,7 +274,8 @@ pub(super) fn describe_trouble(trouble: &Trouble) -> String {
             "only {} of disk is free, so the writer is paused",
             metrics::format_bytes(*free)
         ),
-        Trouble::Fault(fault) => node_badge::describe_fault(fault),
+        Trouble::Fault(Fault::Link(fault)) => format!("link {fault}"),
+        Trouble::Fault(fault) => fault.describe(),
         Trouble::LeaseNotRenewed(holder) => format!("{holder}'s lease isn't being renewed"),
         Trouble::NoLeader => "no leader".to_owned(),
         Trouble::Finding(badge) => badge.summary.clone(),
