@@ -95,6 +95,9 @@ impl Group {
     fn fork_of_primary(&self) -> Option<Lsn> {
         let primary = self.primary_node()?;
         let timeline = self.timelines.get(primary.history?)?;
-        timeline.fork.filter(|_| timeline.node == primary.name)
+        if timeline.node != primary.name {
+            return None;
+        }
+        timeline.fork
     }
 }

@@ -159,9 +159,9 @@ fn share_lane<'a>(diagram: &'a Diagram, lines: usize) -> (Vec<(Importance, &'a L
     let is_plain_standby = |row: &LaneRow| row.bars.iter().all(|bar| bar.span.state == LaneState::Standby);
     let is_dispensable = |row: &LaneRow| *row.owner == LaneOwner::Etcd && super::is_healthy(row);
     let needed = diagram.rows.iter().filter(|row| !is_dispensable(row)).count();
-    let mut plain = diagram.rows.iter().filter(|row| is_plain_standby(row));
-    let first = plain.next().map(|row| row.owner);
-    let shared = first.filter(|_| needed > lines && plain.next().is_some());
+    let plain: Vec<&LaneRow> = diagram.rows.iter().filter(|row| is_plain_standby(row)).collect();
+    let must_share = needed > lines && plain.len() > 1;
+    let shared = must_share.then(|| plain[0].owner);
 
     let mut ranked = Vec::new();
     for row in &diagram.rows {
