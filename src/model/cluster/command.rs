@@ -33,6 +33,7 @@ mod shared_rows;
 mod shell;
 mod shell_line;
 mod subscriptions;
+mod suggestion;
 mod syntax;
 mod trace;
 mod watch;
@@ -57,6 +58,7 @@ pub use shared_rows::SharedRowsCommand;
 pub use shell::ShellCommand;
 pub use shell_line::ShellLine;
 pub use subscriptions::SubscriptionCommand;
+pub use suggestion::{Synonyms, closest_spelling, meanings_of};
 pub use syntax::CommandSpec;
 pub use trace::TraceCommand;
 pub use watch::{WATCH_EXAMPLE, WatchCommand};
@@ -134,7 +136,7 @@ pub enum ParseCommandError {
     Verb {
         /// What was typed.
         verb: String,
-        /// The most similar verb, if one is close.
+        /// The command that was probably meant.
         near: Option<&'static str>,
     },
     /// The first two words are in the wrong order. This is the command with the right one.
@@ -191,7 +193,7 @@ impl FromStr for Command {
         let Some(spec) = all_command_specs().find(|spec| spec.verb == resolve_alias(verb)) else {
             return Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),
-                near: closest_spelling(verb, all_command_specs().map(|spec| spec.verb)),
+                near: suggestion::suggest_verb(verb),
             });
         };
 
@@ -227,16 +229,6 @@ impl From<Command> for String {
     fn from(command: Command) -> Self {
         spelling_for_recordings(&command.to_string())
     }
-}
-
-/// The candidate that is most similar to `word`, if it is close enough to be a typing error.
-pub fn closest_spelling<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let word: String = word.chars().take(40).collect();
-    let (distance, closest) = candidates
-        .map(|candidate| (strsim::levenshtein(&word, candidate), candidate))
-        .min()?;
-    let max_distance = 1 + closest.len() / 4;
-    (distance <= max_distance).then_some(closest)
 }
 
 /// Where a command came from.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 mod goal;
 mod metric;
 mod quantities;
+mod suggestion;
 mod words;
 
 pub use metric::Metric;
@@ -244,13 +245,7 @@ impl FromStr for Condition {
     type Err = ConditionError;
 
     fn from_str(text: &str) -> Result<Self, ConditionError> {
-        Self::parse(text).map_err(|error| match text.replace(" AND ", " and ").split_once(" and ") {
-            Some((first, _)) if Self::parse(first).is_ok() => ConditionError(
-                "`and` can't join conditions: write a list for holds, goal or done, and a step for each wait or expect"
-                    .to_owned(),
-            ),
-            _ => error,
-        })
+        Self::parse(text).map_err(|error| suggestion::unknown_operator(text).unwrap_or(error))
     }
 }
 

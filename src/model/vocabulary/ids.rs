@@ -64,7 +64,9 @@ impl NodeName {
 pub struct BadNodeName(String);
 
 fn name_rule(text: &str) -> &'static str {
-    if RESERVED.contains(&text) {
+    if text == "primary" {
+        "commands use that word, so write the node's own name, such as p"
+    } else if RESERVED.contains(&text) {
         "commands use that word"
     } else {
         "use 1 to 32 characters from a-z, 0-9 and _, beginning with a letter"

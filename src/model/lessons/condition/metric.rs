@@ -5,10 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::closest_spelling;
 use crate::cluster::nodes::topology::GroupName;
 use crate::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
-use crate::lessons::condition::{ConditionError, words};
+use crate::lessons::condition::{ConditionError, suggestion, words};
 use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
 use crate::{Model, NodeName, Stamp};
 
@@ -183,7 +182,7 @@ impl FromStr for Metric {
         let quantity = QUANTITIES
             .iter()
             .find(|q| q.name == resolve_alias(name))
-            .ok_or_else(|| unknown_quantity(name))?;
+            .ok_or_else(|| suggestion::unknown_quantity(name))?;
 
         let parse_name = |text: &str| text.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
         let group = match argument {
@@ -211,13 +210,6 @@ impl FromStr for Metric {
 
 pub(super) fn syntax_error() -> ConditionError {
     ConditionError("a condition is `QUANTITY = VALUE`, for example `waiting > 0` or `state(s1) = frozen`".into())
-}
-
-fn unknown_quantity(name: &str) -> ConditionError {
-    ConditionError(match closest_spelling(name, QUANTITIES.iter().map(|q| q.name)) {
-        Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
-        None => format!("there is no quantity `{name:.30}`; docs/reference/scenario-format.md lists them"),
-    })
 }
 
 #[cfg(test)]

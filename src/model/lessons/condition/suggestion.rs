@@ -1,0 +1,78 @@
+//! Explains a condition that can't be parsed, and suggests what was meant.
+
+use crate::cluster::command::{Synonyms, closest_spelling, meanings_of};
+use crate::lessons::condition::{Condition, ConditionError, QUANTITIES, metric};
+use crate::vocabulary::text::joined;
+
+const QUANTITY_SYNONYMS: &Synonyms = &[
+    (&["tps", "throughput", "rate", "commits"], "commits_per_s"),
+    (&["writes", "commits", "acknowledged"], "acked"),
+    (&["lag", "replication_lag"], "replay_lag"),
+    (&["latency"], "p50"),
+    (&["blocked"], "waiting"),
+    (&["loss", "data_loss"], "lost"),
+    (&["standbys", "replicas"], "streaming"),
+    (&["master"], "primary"),
+];
+
+const SUGGESTIONS_MAX: usize = 4;
+
+pub(super) fn unknown_quantity(name: &str) -> ConditionError {
+    // `s1.state` and `state s1` have the wrong form, rather than the wrong word.
+    if name.contains(['.', ' ', '[']) {
+        return metric::syntax_error();
+    }
+
+    let similar = similar_quantities(name);
+    let hint = if similar.is_empty() {
+        "common ones are state(s1), role(s1), replay_lag(s1), waiting, commits_per_s, acked and lost, and \
+         docs/reference/scenario-format.md lists them all"
+            .to_owned()
+    } else {
+        format!("did you mean `{}`?", joined(similar, "` or `"))
+    };
+    ConditionError(format!("there is no quantity `{name:.30}`; {hint}"))
+}
+
+fn similar_quantities(name: &str) -> Vec<&'static str> {
+    let meanings: Vec<&str> = meanings_of(name, QUANTITY_SYNONYMS).collect();
+    if !meanings.is_empty() {
+        return meanings;
+    }
+
+    let names = QUANTITIES.iter().map(|quantity| quantity.name);
+    if let Some(near) = closest_spelling(name, names.clone()) {
+        return vec![near];
+    }
+
+    // A part of the name may be right, as in `lost_writes`.
+    let is_meant_by =
+        |word: &str, known: &str| word == known || meanings_of(word, QUANTITY_SYNONYMS).any(|meaning| meaning == known);
+    names
+        .filter(|known| name.split('_').any(|word| is_meant_by(word, known)))
+        .take(SUGGESTIONS_MAX)
+        .collect()
+}
+
+/// The error for an invalid condition that uses an operator from another language.
+pub(super) fn unknown_operator(text: &str) -> Option<ConditionError> {
+    for operator in [" and ", " AND ", "&&", " or ", " OR ", "||", ", "] {
+        if let Some((first, _)) = text.split_once(operator)
+            && Condition::parse(first).is_ok()
+        {
+            return Some(ConditionError(format!(
+                "`{}` can't join conditions: write a list for holds, goal or done, and a step for each wait or expect",
+                operator.trim()
+            )));
+        }
+    }
+
+    for (wrong, right) in [("=>", ">="), ("=<", "<="), ("<>", "!="), ("≥", ">="), ("≤", "<=")] {
+        if text.contains(wrong) && Condition::parse(&text.replacen(wrong, right, 1)).is_ok() {
+            return Some(ConditionError(format!(
+                "`{wrong}` is not a comparison; did you mean `{right}`?"
+            )));
+        }
+    }
+    None
+}
