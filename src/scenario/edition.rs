@@ -159,6 +159,12 @@ pub(super) fn read_steps_per_edition(
         for repetition in steps::read_repetitions(reader, table) {
             let first_sequence = sequences.iter().find(|(edition, _)| edition.includes_step(table));
             let open_goal = first_sequence.and_then(|(_, sequence)| sequence.goal.as_ref());
+            let follows_unreadable = first_sequence.is_some_and(|(_, sequence)| sequence.unreadable.is_some());
+            if table.has("solution") && open_goal.is_none() && follows_unreadable {
+                // The unreadable step is probably its task.
+                continue;
+            }
+
             let task_hints: &[String] = open_goal.map_or(&[], |goal| &goal.step.hints);
             let parsed = steps::parse(reader, table, vars, repetition, task_hints);
 
@@ -199,6 +205,8 @@ struct StepSequence {
     question: Option<usize>,
     /// The goal of a task. It comes after the built-in solution, and takes the task's hints.
     goal: Option<SpannedStep>,
+    /// The position of the steps that were dropped because of an error, since the last valid one.
+    unreadable: Option<Span>,
     /// In a drill: what its variant adds to the task.
     additions: Option<TaskAdditions>,
 }
@@ -214,7 +222,12 @@ impl StepSequence {
         let Annotations {
             chapter, hints, notes, ..
         } = take(&mut self.annotations);
-        let Some(mut spanned) = parsed.spanned else { return };
+        let Some(mut spanned) = parsed.spanned else {
+            let start = self.unreadable.as_ref().unwrap_or(&parsed.span).start;
+            self.unreadable = Some(start..parsed.span.end);
+            return;
+        };
+        spanned.unreadable_before = self.unreadable.take();
         let step = &mut spanned.step;
         step.chapter = chapter;
         step.hints = hints;

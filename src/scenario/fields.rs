@@ -171,6 +171,11 @@ pub static LESSON: TableSchema = TableSchema {
             FieldKind::Scalars,
             "variables, used as ${name} in the steps' text",
         ),
+        optional_field(
+            "extra_standby_names",
+            FieldKind::Texts,
+            "names that a synchronous rule lists on purpose, although no node has them",
+        ),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field(
             "variant",
@@ -308,7 +313,7 @@ pub static TOPOLOGY: TableSchema = TableSchema {
     ],
 };
 
-static CLUSTER: TableSchema = TableSchema {
+pub(crate) static CLUSTER: TableSchema = TableSchema {
     what: "the cluster",
     fields: &[
         optional_field(
@@ -407,7 +412,7 @@ static NODE: TableSchema = TableSchema {
     ],
 };
 
-static WRITER: TableSchema = TableSchema {
+pub(crate) static WRITER: TableSchema = TableSchema {
     what: "the writer",
     fields: &[
         optional_field("clients", FieldKind::Integer(0, 64), "how many clients write"),

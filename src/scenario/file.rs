@@ -115,7 +115,7 @@ fn read_lesson(
 
     let closing = recipes::ClosingRecipes::read(reader, file);
     let mut step_reader = StepReader {
-        topology: &topology,
+        header: flow::LessonHeader::new(reader, file, &topology),
         vars,
         requested,
         is_student_copy,
@@ -179,7 +179,7 @@ fn read_lesson(
 
 /// Reads the steps of a lesson, or those of one variant of a drill.
 struct StepReader<'a> {
-    topology: &'a Topology,
+    header: flow::LessonHeader<'a>,
     vars: Vars,
     requested: Edition,
     is_student_copy: bool,
@@ -210,7 +210,7 @@ impl StepReader<'_> {
 
         let mut by_major = BTreeMap::new();
         for (edition, mut steps) in edition::read_steps_per_edition(reader, tables, &self.vars, editions, additions) {
-            flow::check(reader, self.topology, &mut steps);
+            flow::check(reader, &self.header, &mut steps);
             for spanned in &steps {
                 self.uses.add(&spanned.step);
             }
@@ -240,7 +240,10 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
     for (key, value) in given.fields {
         let name = key.get_ref();
         let span = span_without_quotes(file.source, value.span());
-        let value = scalar_as_setting_text(value.get_ref()).unwrap_or_default();
+        // Any other kind of value was already reported by `check_shape`.
+        let Some(value) = scalar_as_setting_text(value.get_ref()) else {
+            continue;
+        };
         if reader.is_error_limit_reached() && !settings::is_setting_allowed(name) {
             reader.count_omitted_diagnostic();
         } else if let Err(why) = settings::check_name(name, reader.allows_shell) {

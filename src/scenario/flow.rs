@@ -3,6 +3,8 @@
 //!
 //! A command is an error only if nothing can make it work. If the learner could, while the lesson waits, it gets a
 //! warning.
+//!
+//! After a step that can't be read, the cluster's state is unknown, so later steps aren't blamed for that mistake.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,18 +14,51 @@ use replab_model::NodeName;
 use replab_model::cluster::command::{Command, Sql, closest_spelling};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{Experiment, FaultTest, Feedback, HighlightTarget, Step, StepKind};
+use replab_model::lessons::script::{Experiment, FaultTest, Feedback, HighlightTarget, SCREEN_PARTS, Step, StepKind};
 
+use crate::fields::LESSON;
 use crate::spanned::{NodeRef, SpannedStep};
 use crate::steps;
+use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
 
 mod dry_run;
 mod refusal;
+mod rule_names;
+
+/// What a lesson says about its cluster before the first step.
+pub struct LessonHeader<'a> {
+    topology: &'a Topology,
+    /// False if an error may have hidden some nodes or steps.
+    is_complete: bool,
+    /// The synchronous rule in `[settings]`.
+    rule: Option<SpannedText>,
+    extra_standby_names: Vec<String>,
+}
+
+impl<'a> LessonHeader<'a> {
+    pub fn new(reader: &FileReader<'_>, file: &TomlTable<'_>, topology: &'a Topology) -> Self {
+        let has_unknown_field = file.fields.keys().any(|key| LESSON.field(key.get_ref()).is_none());
+        let has_malformed_cluster =
+            file.has("cluster") && file.table("cluster").is_none_or(|table| reader.is_malformed(&table));
+        Self {
+            topology,
+            is_complete: !has_unknown_field && !has_malformed_cluster,
+            rule: file
+                .table("settings")
+                .and_then(|settings| settings.text(rule_names::SETTING)),
+            extra_standby_names: file
+                .texts("extra_standby_names")
+                .into_iter()
+                .map(|name| name.text)
+                .collect(),
+        }
+    }
+}
 
 struct FlowChecker<'r, 'a> {
     reader: &'r mut FileReader<'a>,
-    topology: &'r Topology,
+    header: &'r LessonHeader<'r>,
     /// The lesson as it probably goes: a learner does only what its conditions suggest.
     run: DryRun,
     /// What is certain whatever the learner did during the last wait; None before the first wait.
@@ -32,22 +67,41 @@ struct FlowChecker<'r, 'a> {
     sessions: BTreeMap<NodeName, NodeName>,
     /// Sessions that the server closed, as a condition of the lesson says.
     closed: BTreeSet<NodeName>,
+    /// False once a step couldn't be played because of an error.
+    knows_state: bool,
+    /// Unknown names that aren't reported: an unreadable step may have created them, or they already have an error.
+    excused_names: BTreeSet<String>,
 }
 
 /// Checks the steps. A step that names only its session gets the session's node.
-pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [SpannedStep]) {
-    let run = DryRun::new(topology);
+pub fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut [SpannedStep]) {
+    let run = DryRun::new(header.topology);
     let mut checker = FlowChecker {
         reader,
-        topology,
+        header,
         run,
         since_wait: None,
         sessions: BTreeMap::new(),
         closed: BTreeSet::new(),
+        knows_state: header.is_complete,
+        excused_names: BTreeSet::new(),
     };
     for spanned in steps.iter_mut() {
         checker.check_step(spanned);
     }
+
+    if checker.knows_state {
+        rule_names::check(checker.reader, header, steps, &checker.run.all_nodes);
+    }
+}
+
+/// The end of a message about a node that the lesson never has. It is empty if there is nothing to suggest.
+fn advise_on_unknown_node<'a>(name: &str, nodes: impl Iterator<Item = &'a str>) -> String {
+    let nodes: Vec<&str> = nodes.collect();
+    if name == format!("s{}", nodes.len()) {
+        return format!("; to add it, write standbys = {} under [cluster]", nodes.len());
+    }
+    closest_spelling(name, nodes.into_iter()).map_or(String::new(), |near| format!("; did you mean `{near}`?"))
 }
 
 /// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it
@@ -107,12 +161,32 @@ impl FlowChecker<'_, '_> {
                     let text = format!("there is no part of the screen called {node}; did you mean `{part}`?");
                     self.reader.error(span, text);
                 }
+                None if spanned.text_spans.at.contains(&span) && !node.contains(char::is_numeric) => {
+                    let parts = SCREEN_PARTS.map(|(word, _)| word).join(", ");
+                    self.reader.error(
+                        span,
+                        format!("{node} is neither a node nor a part of the screen; the parts are {parts}"),
+                    );
+                }
                 None => self.report_unknown_node(&node, &span),
             }
         }
     }
 
+    fn skip_unreadable_steps(&mut self, span: &Range<usize>) {
+        let words = self
+            .reader
+            .source_of(span)
+            .split(|c: char| !c.is_alphanumeric() && c != '_');
+        self.excused_names.extend(words.map(str::to_lowercase));
+        self.knows_state = false;
+    }
+
     fn check_step(&mut self, spanned: &mut SpannedStep) {
+        if let Some(span) = &spanned.unreadable_before {
+            self.skip_unreadable_steps(span);
+        }
+
         let span = spanned.span.clone();
         // A step that must be refused may be wrong.
         let may_be_wrong = spanned.step.refused.is_some();
@@ -215,7 +289,7 @@ impl FlowChecker<'_, '_> {
             if let Experiment::Fault { index, .. } = experiment {
                 self.check_fault_test(&step.fault_tests[*index], span);
             }
-            if experiment.is_restart() && self.topology.patroni.is_some() {
+            if experiment.is_restart() && self.header.topology.patroni.is_some() {
                 let why = "under Patroni, a test can't restart servers: remove this experiment";
                 self.reader.error(span.clone(), why);
             }
@@ -258,6 +332,7 @@ impl FlowChecker<'_, '_> {
             (None, true) => {
                 self.sessions.insert(session.clone(), node.clone());
             }
+            (None, false) if self.excused_names.contains(session.as_str()) => {}
             (None, false) => {
                 let hint = match closest_spelling(session.as_str(), self.sessions.keys().map(NodeName::as_str)) {
                     Some(near) => format!("did you mean `{near}`?"),
@@ -269,7 +344,7 @@ impl FlowChecker<'_, '_> {
                 );
 
                 // One diagnostic is enough: assume from here on that it is on the primary.
-                if let Some(primary) = self.topology.primary() {
+                if let Some(primary) = self.header.topology.primary() {
                     node.clone_from(primary);
                     self.sessions.insert(session.clone(), primary.clone());
                 }
@@ -310,7 +385,7 @@ impl FlowChecker<'_, '_> {
         }
 
         if let Some(session) = condition.session_argument() {
-            if !self.sessions.contains_key(session) {
+            if !self.sessions.contains_key(session) && !self.excused_names.contains(session.as_str()) {
                 let name_span = self.reader.span_of_word_within(span, session.as_str());
                 self.reader
                     .error(name_span, format!("session {session} is queried before it is opened"));
@@ -322,7 +397,7 @@ impl FlowChecker<'_, '_> {
 
     /// What is wrong with the group that a condition names, or doesn't name.
     fn condition_group_error(&self, condition: &Condition) -> Option<String> {
-        let groups = self.topology.groups();
+        let groups = self.header.topology.groups();
         let names: Vec<&str> = if groups.len() > 1 {
             groups.iter().flatten().map(NodeName::as_str).collect()
         } else {
@@ -344,21 +419,21 @@ impl FlowChecker<'_, '_> {
     }
 
     fn report_unknown_node(&mut self, node: &str, span: &Range<usize>) {
+        let is_first_mention = self.excused_names.insert(node.to_owned());
+        if !is_first_mention || !self.header.is_complete {
+            return;
+        }
+
         let name_span = self.reader.span_of_word_within(span, node);
         let names: Vec<&str> = self.run.node_names().map(NodeName::as_str).collect();
-        let near =
-            closest_spelling(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
-
-        let node: String = node.chars().take(40).collect();
-        let gone = if self.has_ever_had_node(&node) {
-            "no longer a node"
+        let list = names.join(", ");
+        let message = if self.has_ever_had_node(node) {
+            format!("there is no longer a node {node}; the nodes are {list}")
         } else {
-            "no node"
+            let advice = advise_on_unknown_node(node, names.into_iter());
+            format!("there is no node {node:.40}; the nodes are {list}{advice}")
         };
-        self.reader.error(
-            name_span,
-            format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")),
-        );
+        self.reader.error(name_span, message);
     }
 
     /// Reports a node that doesn't exist now. A step that `may_fail` may name a node that was removed.
@@ -378,10 +453,15 @@ impl FlowChecker<'_, '_> {
             self.check_node_exists(node, span, may_fail);
         }
         if !names.iter().all(|node| self.run.node_names().any(|name| name == node)) {
+            // A step that may fail can name a removed node without being wrong.
+            self.knows_state &= may_fail;
             return;
         }
 
-        if !may_fail && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command) {
+        if self.knows_state
+            && !may_fail
+            && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command)
+        {
             let is_refused_whatever_learner_did = self
                 .since_wait
                 .as_ref()
@@ -397,7 +477,7 @@ impl FlowChecker<'_, '_> {
             );
         }
 
-        if *command == Command::HEAL && self.run.is_fault_free() {
+        if *command == Command::HEAL && self.knows_state && self.run.is_fault_free() {
             self.reader.warning(span.clone(), "there is no fault to heal here");
         }
 

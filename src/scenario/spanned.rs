@@ -21,6 +21,8 @@ pub struct SpannedStep {
     pub has_within: bool,
     /// For `sql`: whether it names its node.
     pub names_node: bool,
+    /// The position of the steps right before it that were dropped because of an error.
+    pub unreadable_before: Option<Span>,
 }
 
 impl SpannedStep {
@@ -35,6 +37,7 @@ impl SpannedStep {
             has_name: true,
             has_within: true,
             names_node: false,
+            unreadable_before: None,
         }
     }
 }

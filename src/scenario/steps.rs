@@ -6,8 +6,10 @@ use replab_model::NodeName;
 use replab_model::cluster::command::{Command, SettingContext, ShellLine, Sql};
 use replab_model::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
 use replab_model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
+use replab_model::vocabulary::text::joined;
 use toml::de::DeValue;
 
+use crate::field_errors::USE_PAUSE;
 use crate::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
 use crate::spanned::{SpannedStep, TextSpans};
 use crate::student_copy::answers;
@@ -16,6 +18,7 @@ use crate::tree::FileReader;
 use crate::vars::{self, Vars};
 use crate::{markdown, settings};
 
+mod command_errors;
 mod feedback;
 mod goals;
 
@@ -28,6 +31,8 @@ const WITHIN_MS: u64 = 10_000;
 pub struct ParsedStep {
     pub annotations: Annotations,
     pub has_action: bool,
+    /// The position of the whole step.
+    pub span: Span,
     /// None if it has no action, or an error.
     pub spanned: Option<SpannedStep>,
     /// For a task: the step that checks its goal.
@@ -109,7 +114,9 @@ pub fn parse(
         chapter: parser.expanded_string("chapter"),
         heading: table.heading.clone(),
     };
-    let spanned = parser.parse_step();
+    // Reading a malformed step would report the same mistake again, as a missing field.
+    let is_malformed = parser.reader.is_malformed(table);
+    let spanned = if is_malformed { None } else { parser.parse_step() };
     let goal = match &spanned {
         Some(task) if matches!(task.step.kind, StepKind::Task(_)) => Some(parser.parse_task_goal(&task.span)),
         _ => None,
@@ -117,7 +124,8 @@ pub fn parse(
 
     ParsedStep {
         annotations,
-        has_action: ACTIONS.iter().any(|a| table.has(a)),
+        has_action: is_malformed || ACTIONS.iter().any(|a| table.has(a)),
+        span: table.span(),
         spanned,
         goal,
         bytes: parser.bytes,
@@ -194,26 +202,32 @@ impl StepParser<'_, '_> {
     /// The step's one action. Reports none or several, and fields that belong to other actions.
     fn find_action_field(&mut self) -> Option<&'static str> {
         let table = self.table;
-        let actions: Vec<&str> = ACTIONS.into_iter().filter(|action| table.has(action)).collect();
-        let [action] = actions[..] else {
-            let keys: Vec<&str> = table.fields.keys().map(|key| key.get_ref().as_ref()).collect();
-            // An unknown field may be the action, misspelt: it was already reported.
-            let misspelt = actions.is_empty() && keys.iter().any(|key| STEP.field(key).is_none());
-            let only_annotations = !keys.is_empty() && keys.iter().all(|key| ANNOTATIONS.contains(key));
-            if !misspelt && !only_annotations {
-                let second = actions.get(1).and_then(|action| table.key_span(action));
-                let what = if actions.is_empty() {
-                    "none of them".to_owned()
-                } else {
-                    actions.join(" and ")
-                };
+        let mut actions: Vec<&str> = ACTIONS.into_iter().filter(|action| table.has(action)).collect();
+        actions.sort_by_key(|action| table.key_span(action).map(|span| span.start));
+        let action = match actions[..] {
+            [action] => action,
+            [first, second, ..] => {
                 let message = format!(
-                    "a step needs exactly one of {}; this one has {what}",
-                    ACTIONS.join(", ")
+                    "a step has one action, but this one has {first} and {second}: start a new [[step]] before \
+                     `{second}`"
                 );
-                self.reader.error(second.unwrap_or(table.heading.clone()), message);
+                self.reader.error(table.key_span(second)?, message);
+                return None;
             }
-            return None;
+            [] => {
+                let has_other_fields = table
+                    .fields
+                    .keys()
+                    .any(|key| !ANNOTATIONS.contains(&key.get_ref().as_ref()));
+                if has_other_fields || table.fields.is_empty() {
+                    let message = format!(
+                        "a step needs exactly one of {}; this one has none of them",
+                        ACTIONS.join(", ")
+                    );
+                    self.reader.error(table.heading.clone(), message);
+                }
+                return None;
+            }
         };
 
         for key in table.fields.keys() {
@@ -251,6 +265,11 @@ impl StepParser<'_, '_> {
                 } else {
                     StepKind::Do(commands)
                 }
+            }
+            "wait" if table::parse_duration_ms(&table.text("wait")?.text).is_some() => {
+                self.reader
+                    .error(span, format!("`wait` takes a condition; {USE_PAUSE}"));
+                return None;
             }
             "wait" => StepKind::Wait {
                 condition: self.parse_field("wait")?,
@@ -309,6 +328,7 @@ impl StepParser<'_, '_> {
             has_name: table.has("name"),
             has_within: table.has("within"),
             names_node: table.has("on"),
+            unreadable_before: None,
         })
     }
 
@@ -371,7 +391,14 @@ impl StepParser<'_, '_> {
             return None;
         }
 
-        let (command, span) = self.reader.parse::<Command>(text)?;
+        let SpannedText { text, span } = text;
+        let command = match text.parse::<Command>() {
+            Ok(command) => command,
+            Err(error) => {
+                self.reader.error(span, command_errors::explain(&text, &error));
+                return None;
+            }
+        };
         if let Some(script) = command.shell_script() {
             self.reader.require_shell_consent(span.clone(), script);
         }
@@ -410,24 +437,28 @@ impl StepParser<'_, '_> {
                 "this was edited, and can't be decoded: get the student's copy again",
             );
         } else if !missing.is_empty() {
-            self.reader
-                .error(span.clone(), format!("this question is missing {}", missing.join(", ")));
+            let fields = missing.iter().filter_map(|name| STEP.field(name));
+            let described = fields.map(|field| format!("`{}` ({})", field.name, field.help));
+            self.reader.error(
+                span.clone(),
+                format!("this question is missing {}", joined(described, ", ")),
+            );
         }
 
-        if let Some(choices_span) = self.table.value_span("choices") {
-            let repeated = choices
-                .iter()
-                .enumerate()
-                .find(|(n, choice)| choices[..*n].contains(choice));
-            if let Some((_, twice)) = repeated {
-                self.reader.error(
-                    self.reader.span_of_word_within(&choices_span, twice),
-                    "two choices are the same",
-                );
-            }
-            if !(2..=9).contains(&choices.len()) {
-                self.reader.error(choices_span, "a question must have 2 to 9 choices");
-            }
+        let choices_span = self.table.value_span("choices")?;
+        let repeated = choices
+            .iter()
+            .enumerate()
+            .find(|(n, choice)| choices[..*n].contains(choice));
+        if let Some((_, twice)) = repeated {
+            self.reader.error(
+                self.reader.span_of_word_within(&choices_span, twice),
+                "two choices are the same",
+            );
+        }
+        if !(2..=9).contains(&choices.len()) {
+            self.reader.error(choices_span, "a question must have 2 to 9 choices");
+            return None;
         }
 
         // The answer 0 was already reported by `check_shape`.

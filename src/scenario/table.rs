@@ -42,6 +42,12 @@ impl<'t> TomlTable<'t> {
         self.fields.get(field).map(Spanned::span)
     }
 
+    /// The position of the whole table, from its heading to its last value.
+    pub fn span(&self) -> Span {
+        let value_ends = self.fields.values().map(|value| value.span().end);
+        self.heading.start..value_ends.fold(self.heading.end, usize::max)
+    }
+
     /// The position of a field's name.
     pub fn key_span(&self, field: &str) -> Option<Span> {
         self.fields.get_key_value(field).map(|(key, _)| key.span())

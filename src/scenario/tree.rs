@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use replab_model::cluster::command::closest_spelling;
 use replab_model::escape_control_chars;
 use replab_model::vocabulary::text::is_terminal_control_char;
 use toml::Spanned;
@@ -14,7 +13,10 @@ use crate::characters::{self, KEEP_BACKSLASHES};
 use crate::diagnostic::{Diagnostic, Diagnostics, Severity};
 use crate::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
 use crate::student_copy::answers;
-use crate::table::{Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32};
+use crate::table::{
+    Span, SpannedText, TomlTable, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
+};
+use crate::{field_errors, syntax_errors};
 
 /// Diagnostics shown for one file; more are only counted.
 const SHOWN_MAX: usize = 50;
@@ -27,6 +29,10 @@ pub struct FileReader<'a> {
     diagnostics: Diagnostics,
     /// Position and message of each diagnostic: the repetitions and editions of a step would repeat it.
     seen: BTreeSet<(usize, String)>,
+    /// How often an error was reported, including repeated and omitted ones.
+    error_count: usize,
+    /// Where the tables begin that have an unknown, missing or mistyped field, at any depth.
+    malformed_tables: BTreeSet<usize>,
     /// Whether the file may run programs.
     pub allows_shell: bool,
 }
@@ -38,21 +44,17 @@ impl<'a> FileReader<'a> {
             text,
             diagnostics: Diagnostics::default(),
             seen: BTreeSet::new(),
+            error_count: 0,
+            malformed_tables: BTreeSet::new(),
             allows_shell: false,
         }
     }
 
-    /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
+    /// The file's tree, checked against `shape`. None if it isn't TOML.
     pub fn parse_and_check_toml(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
-        for error in &errors {
-            let span = error.span().unwrap_or(0..0);
-            let (span, message) = characters::explain_syntax_error(self.text, &span)
-                .unwrap_or_else(|| (span, error.message().to_owned()));
-            self.error(span, message);
-        }
-
         if !errors.is_empty() {
+            self.report_syntax_errors(errors, shape);
             return None;
         }
 
@@ -61,6 +63,40 @@ impl<'a> FileReader<'a> {
         answers::decode_all(&mut tree);
         self.check_shape(&tree, shape, 0..0);
         Some(tree)
+    }
+
+    /// A wrong character only affects its own line. After any other error the parser misreads what follows, so the
+    /// remaining errors are left out.
+    fn report_syntax_errors(&mut self, mut errors: Vec<toml::de::Error>, shape: &TableSchema) {
+        errors.sort_by_key(|error| error.span().map(|span| span.start));
+        let mut next_line = 0;
+        for error in errors {
+            let span = error.span().unwrap_or(0..0);
+            if span.start < next_line {
+                continue;
+            }
+
+            let Some((span, message)) = characters::explain_syntax_error(self.text, &span) else {
+                if !self.has_errors() {
+                    let (span, message) = syntax_errors::explain(self.text, &span, shape)
+                        .unwrap_or_else(|| (span, error.message().to_owned()));
+                    self.error(span, message);
+                }
+                return;
+            };
+            let rest_of_line = self.text[span.start..].split('\n').next().unwrap_or_default();
+            next_line = span.start + rest_of_line.len() + 1;
+            self.error(span, message);
+        }
+    }
+
+    /// Whether an error was reported for the name or the kind of one of this table's fields.
+    pub fn is_malformed(&self, table: &TomlTable<'_>) -> bool {
+        self.malformed_tables.contains(&table.heading.start)
+    }
+
+    pub fn source_of(&self, span: &Span) -> &'a str {
+        self.text.get(span.clone()).unwrap_or_default()
     }
 
     /// Adds an error: the file can't be played.
@@ -86,6 +122,10 @@ impl<'a> FileReader<'a> {
 
     /// Adds a diagnostic, unless it is there already.
     pub fn report(&mut self, span: Span, message: String, severity: Severity) {
+        if severity == Severity::Error {
+            self.error_count += 1;
+        }
+
         let key = (span.start, message);
         if self.seen.contains(&key) {
             return;
@@ -159,17 +199,14 @@ impl<'a> FileReader<'a> {
 
     /// Reports unknown fields, wrong values and missing fields. Missing ones are reported at `heading`.
     fn check_shape(&mut self, table: &DeTable<'_>, shape: &TableSchema, heading: Span) {
+        let errors_before = self.error_count;
         for (key, value) in table {
             let name = key.get_ref().as_ref();
             match shape.field(name) {
                 Some(field) => self.check_kind(field, value.get_ref(), value.span()),
                 None if self.is_error_limit_reached() => self.count_omitted_diagnostic(),
                 None => {
-                    let names = shape.fields.iter().map(|f| f.name);
-                    let hint = match closest_spelling(name, names.clone()) {
-                        Some(near) => format!("did you mean `{near}`?"),
-                        None => format!("the fields are {}", names.collect::<Vec<_>>().join(", ")),
-                    };
+                    let hint = field_errors::advise_on_unknown_field(name, shape);
                     self.error(key.span(), format!("{} has no field `{name:.40}`; {hint}", shape.what));
                 }
             }
@@ -177,10 +214,17 @@ impl<'a> FileReader<'a> {
 
         let is_missing = |field: &&Field| field.required && !table.contains_key(field.name);
         for field in shape.fields.iter().filter(is_missing) {
+            if !self.is_error_limit_reached() && field_errors::is_misnamed(field, table, shape) {
+                continue;
+            }
             self.error(
                 heading.clone(),
                 format!("{} needs `{}`: {}", shape.what, field.name, field.help),
             );
+        }
+
+        if self.error_count > errors_before {
+            self.malformed_tables.insert(heading.start);
         }
     }
 
@@ -231,12 +275,15 @@ impl<'a> FileReader<'a> {
                 self.error(item.span(), message);
             }
             (kind, value) => {
-                let message = format!(
+                let mut message = format!(
                     "`{}` must be {}, not {}",
                     field.name,
                     kind.describe_expected_value(),
                     display_value(value)
                 );
+                if let Some(advice) = field_errors::advise_on_value(field, value) {
+                    message = format!("{message}: {advice}");
+                }
                 self.error(span_without_quotes(self.text, span), message);
             }
         }

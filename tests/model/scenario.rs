@@ -2,6 +2,7 @@
 
 mod draft;
 mod due_date;
+mod mistakes;
 mod settings;
 
 use replab_model::lessons::script::StepKind;

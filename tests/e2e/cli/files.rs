@@ -17,7 +17,7 @@ fn invalid_file_exits_3_with_error_position() {
             ":4:7:",
             "did you mean `freeze`",
         ),
-        ("play", "title = \"T\n".to_owned(), ":1:11:", "invalid basic string"),
+        ("play", "title = \"T\n".to_owned(), ":1:11:", "is missing on this line"),
         (
             "play",
             format!("{head}[writer]\nclients = 99\n"),

@@ -1,5 +1,6 @@
 //! The commands for the synchronous rule, and for commits that wait for it.
 
+use crate::cluster::command::Command;
 use crate::cluster::command::facts::CommandFacts;
 use crate::cluster::command::syntax::spellings;
 use crate::cluster::replication::sync_rule::SyncRule;
@@ -27,6 +28,17 @@ impl RuleCommand {
         CommandFacts {
             configures: matches!(self, Self::Sync(_)),
             ..CommandFacts::default()
+        }
+    }
+}
+
+impl Command {
+    /// The rule that a `sync` command sets, in whichever group.
+    pub fn requested_rule(&self) -> Option<&SyncRule> {
+        if let (_, Self::Rule(RuleCommand::Sync(rule))) = self.split_group() {
+            Some(rule)
+        } else {
+            None
         }
     }
 }

@@ -1,0 +1,79 @@
+//! Warns of a synchronous rule that lists a standby which the lesson never has. PostgreSQL accepts any name.
+
+use std::collections::BTreeSet;
+
+use replab_model::NodeName;
+use replab_model::cluster::command::Command;
+use replab_model::cluster::nodes::topology::Subscription;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::lessons::script::StepKind;
+use replab_model::vocabulary::text::joined;
+
+use super::{LessonHeader, advise_on_unknown_node};
+use crate::spanned::SpannedStep;
+use crate::table::Span;
+use crate::tree::FileReader;
+
+pub(super) const SETTING: &str = "synchronous_standby_names";
+
+/// `nodes` are all those that the lesson has at any time.
+pub(super) fn check(
+    reader: &mut FileReader<'_>,
+    header: &LessonHeader<'_>,
+    steps: &[SpannedStep],
+    nodes: &BTreeSet<NodeName>,
+) {
+    let mut known = header.extra_standby_names.clone();
+    known.push("*".to_owned());
+    known.extend(nodes.iter().map(NodeName::to_string));
+    known.extend(header.topology.subscriptions.iter().map(Subscription::name));
+
+    for (rule, span) in rules_in(header, steps) {
+        for name in rule.names() {
+            if known.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+                continue;
+            }
+
+            let message = format!(
+                "the rule lists `{name}`, but the nodes are {}{} (if the name is intended, write \
+                 extra_standby_names = [\"{name}\"] below the title)",
+                joined(nodes, ", "),
+                advise_on_unknown_node(name, nodes.iter().map(NodeName::as_str)),
+            );
+            reader.warning(reader.span_of_word_within(&span, name), message);
+            // One warning for each name is enough.
+            known.push(name.clone());
+        }
+    }
+}
+
+fn rules_in(header: &LessonHeader<'_>, steps: &[SpannedStep]) -> Vec<(SyncRule, Span)> {
+    let mut rules = Vec::new();
+    if let Some(setting) = &header.rule
+        && let Some(rule) = SyncRule::from_setting(&setting.text)
+    {
+        rules.push((rule, setting.span.clone()));
+    }
+
+    for spanned in steps.iter().filter(|spanned| spanned.step.refused.is_none()) {
+        let (StepKind::Do(commands) | StepKind::Together(commands)) = &spanned.step.kind else {
+            continue;
+        };
+        for (command, span) in commands.iter().zip(&spanned.spans) {
+            if let Some(rule) = rule_set_by(command) {
+                rules.push((rule, span.clone()));
+            }
+        }
+    }
+    rules
+}
+
+fn rule_set_by(command: &Command) -> Option<SyncRule> {
+    if let Some(rule) = command.requested_rule() {
+        return Some(rule.clone());
+    }
+    match command.changed_setting()? {
+        (SETTING, value, _) => SyncRule::from_setting(value.trim_matches('\'')),
+        _ => None,
+    }
+}
