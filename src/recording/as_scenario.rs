@@ -35,7 +35,7 @@ pub fn extract_scenario(
         transcript.apply(at, msg);
     }
 
-    transcript.close_batch();
+    transcript.finish();
     let opening = transcript.opening.ok_or("this recording is empty")?;
     let mut entries = transcript.entries;
     if !entries.iter().any(|entry| matches!(entry, DraftStep::Do { .. })) {
@@ -52,7 +52,8 @@ pub fn extract_scenario(
     entries.truncate(MAX_STEPS);
 
     // If the recording has no verdict at its end, the new one must at least not be broken.
-    if !matches!(entries.last(), Some(DraftStep::Expect(_))) {
+    let last_step = entries.iter().rfind(|entry| !matches!(entry, DraftStep::Pause(_)));
+    if !matches!(last_step, Some(DraftStep::Expect(_))) {
         entries.push(DraftStep::Do {
             commands: vec![Command::VERIFY],
             together: false,
@@ -140,14 +141,29 @@ impl Transcript {
 
     /// Adds a command to the batch, with the operations that it has started from `first_op_id` on.
     fn add_command(&mut self, at: Stamp, command: Command, first_op_id: u64) {
-        let pause = self.idle_since.map_or(0, |since| at.ms_since(since));
-        if self.batch.is_none() && pause >= PAUSE_MIN_MS {
-            self.entries.push(DraftStep::Pause(pause));
+        if self.batch.is_none() {
+            self.add_pause_until(at);
         }
 
         let batch = self.batch.get_or_insert_default();
         batch.commands.push(command);
         batch.ops.extend((first_op_id..self.lab.shared.next_op).map(OpId));
+    }
+
+    fn add_pause_until(&mut self, at: Stamp) {
+        let pause = self.idle_since.map_or(0, |since| at.ms_since(since));
+        if pause >= PAUSE_MIN_MS {
+            self.entries.push(DraftStep::Pause(pause));
+        }
+    }
+
+    /// Adds the last commands, and the time for which the user then watched their effect.
+    fn finish(&mut self) {
+        let is_idle = self.batch.as_ref().is_some_and(|batch| batch.ended.is_some());
+        self.close_batch();
+        if is_idle {
+            self.add_pause_until(self.lab.shared.now);
+        }
     }
 
     /// Records when the batch's operations finished, and whether one failed.

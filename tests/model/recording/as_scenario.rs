@@ -55,7 +55,7 @@ fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep 
 }
 
 #[test]
-fn commands_become_steps_with_the_pauses_between_them() {
+fn commands_become_steps_with_the_pauses_around_them() {
     let found = scenario_of(vec![
         (0, open()),
         (100, user_command("pause")),
@@ -79,6 +79,7 @@ fn commands_become_steps_with_the_pauses_between_them() {
         (3_700, done(1, Ok(OpOutput::Plain))),
         (3_900, done(2, Err("no".into()))),
         (5_900, user_command("resume")),
+        (13_900, runs("p")),
     ]);
     let entries = found.unwrap().draft.entries;
     assert_eq!(
@@ -92,6 +93,7 @@ fn commands_become_steps_with_the_pauses_between_them() {
             command_step(&["kill s1", "kill p"], true, true),
             DraftStep::Pause(2_000),
             command_step(&["resume"], false, false),
+            DraftStep::Pause(8_000),
             command_step(&["verify"], false, false),
             DraftStep::Expect("verdict != broken".into()),
         ]
