@@ -22,7 +22,7 @@ pub struct ExportArgs {
     /// Write a self-contained HTML page with the playback, the lesson's texts and its questions.
     #[arg(long, value_name = "OUT.html", num_args = 0..=1)]
     pub page: Option<Option<PathBuf>>,
-    /// The screen at this moment as SVG, e.g. 12.5s or 1m3s; repeatable.
+    /// The screen at this moment as SVG, e.g. 01:03 or 12.5s; repeatable.
     #[arg(long, value_name = "AT", value_parser = parse_recording_position)]
     pub svg: Vec<Stamp>,
     /// Combine all --svg moments into one animation; needs --out.

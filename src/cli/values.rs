@@ -7,7 +7,7 @@ use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, Typ
 use replab_chaos::kinds::{ChaosFaultKind, KINDS};
 use replab_model::Stamp;
 use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::vocabulary::durations::parse_micros;
+use replab_model::vocabulary::durations::{parse_lab_time, parse_micros};
 use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
 
@@ -63,11 +63,12 @@ pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// Parses a time since the lab started, such as `12.5s`.
+/// Parses a time since the lab started, such as `12.5s`, or `00:12` as the clock shows it.
 pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
     parse_micros(text)
         .map(Stamp)
-        .ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
+        .or_else(|| parse_lab_time(text))
+        .ok_or_else(|| "a time since the lab started, for example 01:03, 12.5s or 1m3s".to_owned())
 }
 
 pub(super) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {

@@ -183,3 +183,33 @@ fn output_may_go_to_a_device_or_a_pipe() {
     assert!(folder.run(&format!("{GRADEBOOK} fifo")).status.success());
     assert_eq!(reader.join().unwrap(), printed.stdout);
 }
+
+#[test]
+fn exporting_a_scenario_again_keeps_each_narration() {
+    let folder = Folder::new();
+    let by_hand = include_bytes!("../recordings/format-2/by-hand.replab");
+    fs::write(folder.path("try.replab"), by_hand).unwrap();
+    let read = |name| fs::read_to_string(folder.path(name)).unwrap();
+
+    for backup in ["hw.backup-1.toml", "hw.backup-2.toml"] {
+        let narrated = read("hw.toml") + "[[step]]\nsay = 'My own narration.'\n";
+        fs::write(folder.path("hw.toml"), &narrated).unwrap();
+
+        let output = folder.run("export try.replab --scenario hw.toml");
+
+        assert!(output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(backup), "{output:?}");
+        assert_eq!(read(backup), narrated);
+        assert_ne!(read("hw.toml"), narrated);
+    }
+}
+
+#[test]
+fn a_screenshot_takes_its_time_as_the_clock_shows_it() {
+    let folder = Folder::new();
+    for (clock, duration) in [("00:01", "1s"), ("00:01.5", "1.5s")] {
+        let output = folder.run(&format!("export 07 --svg {clock} -o -"));
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(output, folder.run(&format!("export 07 --svg {duration} -o -")));
+    }
+}

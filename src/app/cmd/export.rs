@@ -1,6 +1,7 @@
 //! `replab export`: converts a recording to an asciicast, an SVG screenshot, an HTML page, or a scenario of the user's
 //! commands.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
@@ -15,6 +16,7 @@ use replab_ui::view::Medium;
 use serde_json::json;
 
 use crate::app::cmd::replay::{self, Recording};
+use crate::app::files;
 use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
@@ -88,6 +90,7 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if let Some(out) = &args.scenario {
         let scenario = commands_as_scenario(&recorded)?;
         let path = output_path(&recorded, out.as_deref(), ".toml")?;
+        back_up_scenario(&path, &scenario)?;
         write_file(common, &path, FileKind::Lesson, &scenario)?;
     }
 
@@ -138,6 +141,27 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
         )));
     }
     Ok(path)
+}
+
+/// Keeps the file that an exported scenario would replace, because the user may have added narration to it.
+fn back_up_scenario(path: &Path, new_text: &str) -> Result<()> {
+    if path.as_os_str() == STANDARD_OUTPUT || !path.is_file() {
+        return Ok(());
+    }
+    if fs::read(path).is_ok_and(|old| old.is_empty() || old == new_text.as_bytes()) {
+        return Ok(());
+    }
+
+    // A symbolic link stays, and will point to the new scenario.
+    let file = if path.is_symlink() {
+        path.canonicalize()?
+    } else {
+        path.to_owned()
+    };
+    let name = path.display();
+    let backup = files::move_to_backup(&file, "backup").wrap_err_with(|| format!("can't make a backup of {name}"))?;
+    print_message(&format!("the previous {name} was renamed to {}", backup.display()))?;
+    Ok(())
 }
 
 /// Writes a file, and prints its name. The path `-` means standard output.

@@ -12,6 +12,18 @@ pub fn parse_micros(text: &str) -> Option<u64> {
     }
 }
 
+/// Reads a time as the clock and the journal show it: `00:41`, `00:41.5` or `1:02:03`.
+pub fn parse_lab_time(text: &str) -> Option<Stamp> {
+    let (larger, seconds) = text.rsplit_once(':')?;
+    let (hours, minutes) = larger.split_once(':').unwrap_or(("0", larger));
+    let hours = hours.parse::<u8>().ok()?;
+    let minutes = minutes.parse::<u8>().ok().filter(|n| *n < 60)?;
+    let us = parse_quantity(&format!("{seconds}s"), TIMES).filter(|us| *us < 60_000_000)?;
+
+    let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b":.".contains(&b));
+    is_plain.then_some(Stamp((u64::from(hours) * 60 + u64::from(minutes)) * 60_000_000 + us))
+}
+
 /// Milliseconds as seconds with one decimal: `0.4 s`.
 pub fn format_seconds(ms: u64) -> String {
     format!("{:.1} s", ms as f64 / 1e3)

@@ -9,7 +9,7 @@ use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::restore::BackupName;
-use crate::vocabulary::durations::parse_micros;
+use crate::vocabulary::durations::{parse_lab_time, parse_micros};
 use crate::vocabulary::text::quote_input;
 use crate::vocabulary::units::{self, TIMES};
 use crate::{Lsn, NodeName, Stamp};
@@ -229,18 +229,6 @@ fn parse_moment(text: &str) -> Result<Target, String> {
         "is ambiguous: write a time like `30s ago`, or a transaction like `before 742`"
     };
     Err(format!("{} {problem}", quote_input(text)))
-}
-
-/// `00:41`, `00:41.5` or `1:02:03`.
-fn parse_lab_time(text: &str) -> Option<Stamp> {
-    let (larger, seconds) = text.rsplit_once(':')?;
-    let (hours, minutes) = larger.split_once(':').unwrap_or(("0", larger));
-    let hours = hours.parse::<u8>().ok()?;
-    let minutes = minutes.parse::<u8>().ok().filter(|n| *n < 60)?;
-    let us = units::parse_quantity(&format!("{seconds}s"), TIMES).filter(|us| *us < 60_000_000)?;
-
-    let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b":.".contains(&b));
-    is_plain.then_some(Stamp((u64::from(hours) * 60 + u64::from(minutes)) * 60_000_000 + us))
 }
 
 /// Parses a timestamp as psql, the server's log and `pg_waldump` print it, into microseconds since 1970. Without an
