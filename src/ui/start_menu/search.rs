@@ -6,8 +6,20 @@ use replab_model::lessons::script::{Script, Step, StepKind};
 
 use super::MenuEntry;
 
+mod error_topics;
+
 /// What people search for, and what the lessons call it. Longer phrases come first.
-const SYNONYMS: [(&[&str], &str); 6] = [
+const SYNONYMS: [(&[&str], &str); 8] = [
+    (&["how to", "how do i", "how can i"], ""),
+    (
+        &[
+            "primary comes back",
+            "primary came back",
+            "primary returns",
+            "master comes back",
+        ],
+        "primary rejoin",
+    ),
     (
         &["master slave", "master and slave", "master replica"],
         "leader follower",
@@ -122,9 +134,11 @@ impl Relevance {
     }
 }
 
-/// The matches for the lessons' own term, if the query has a synonym of one, and then those for the query itself.
+/// The matches for the lessons' own terms, if the query is a known error or has synonyms, and then those for the query
+/// itself.
 pub(super) fn find<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
-    let Some(translated) = replace_synonym(query) else {
+    let topic = error_topics::topic_of(query).map(str::to_owned);
+    let Some(translated) = topic.or_else(|| replace_synonyms(query)) else {
         return find_literally(entries, query);
     };
 
@@ -135,16 +149,15 @@ pub(super) fn find<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a Menu
     found
 }
 
-fn replace_synonym(query: &str) -> Option<String> {
-    let phrase = normalize(query) + " ";
+fn replace_synonyms(query: &str) -> Option<String> {
+    let original = normalize(query) + " ";
+    let mut phrase = original.clone();
     for (synonyms, term) in SYNONYMS {
         for synonym in synonyms {
-            if let Some((before, after)) = phrase.split_once(&format!(" {synonym} ")) {
-                return Some(format!("{before} {term} {after}"));
-            }
+            phrase = phrase.replace(&format!(" {synonym} "), &format!(" {term} "));
         }
     }
-    None
+    (phrase != original).then_some(phrase)
 }
 
 /// The entries that have all the words, and those whose labels have the most: "disk full" must also find the drill

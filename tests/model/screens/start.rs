@@ -158,6 +158,8 @@ fn search_finds_titles_first_and_then_texts() {
         ("chatty", 32),
         ("Master-Slave", 1),
         ("failback", 22),
+        ("how to promote", 21),
+        ("old primary comes back", 22),
         ("high availability", 64),
         ("last write wins", 28),
         ("docker compose", 32),
@@ -168,6 +170,44 @@ fn search_finds_titles_first_and_then_texts() {
     assert!(search(&menu, "insert hangs")[..2].contains(&73));
     assert!(search(&menu, "disk full").contains(&74));
     assert!(search(&menu, "mysql").is_empty());
+}
+
+#[test]
+fn search_finds_the_lesson_for_a_pasted_error() {
+    let menu = menu();
+    for (message, first) in [
+        (
+            r#"no pg_hba.conf entry for replication connection from host "10.0.0.2", user "rep", no encryption"#,
+            2,
+        ),
+        (
+            "requested WAL segment 000000010000000000000003 has already\n  been removed",
+            37,
+        ),
+        (
+            r#"could not start WAL streaming: ERROR:  replication slot "db2" does not exist"#,
+            25,
+        ),
+        ("requested timeline 2 is not a child of this server's history", 22),
+        ("canceling statement due to conflict with recovery", 18),
+        ("cannot execute INSERT in a read-only transaction", 3),
+        (
+            r#"cannot update table "t" because it does not have a replica identity and publishes updates"#,
+            39,
+        ),
+        (
+            r#"logical replication target relation "public.t" is missing replicated column: "c""#,
+            29,
+        ),
+        (r#"duplicate key value violates unique constraint "t_pkey""#, 30),
+        ("recovery ended before configured recovery target was reached", 35),
+        ("archive command failed with exit code 1", 36),
+        (r#"publication "pub" does not exist"#, 38),
+        (r#"password authentication failed for user "rep""#, 71),
+    ] {
+        let line = format!("2026-01-02 03:04:05.678 UTC [42] ERROR:  {message}");
+        assert_eq!(search(&menu, &line).first(), Some(&first), "{message}");
+    }
 }
 
 #[test]

@@ -128,6 +128,11 @@ pub fn find_client_error(text: &str) -> Option<&'static KnownError> {
     find(Activity::Serving, None, text).map(|(known, _)| known)
 }
 
+/// The first row that matches a message of unknown origin, such as one that the user has pasted.
+pub fn find_by_message(text: &str) -> Option<&'static KnownError> {
+    KNOWN_ERRORS.iter().find(|row| row.values_in(None, text).is_some())
+}
+
 /// The activity that a LOG or a WARNING reports as failing; None for all others.
 pub(crate) fn activity_of_notice(text: &str) -> Option<Activity> {
     let is_notice_of = |row: &&KnownError| row.notices.iter().any(|start| text.starts_with(start));
