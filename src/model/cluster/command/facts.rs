@@ -2,8 +2,8 @@
 
 use crate::NodeName;
 use crate::cluster::command::{
-    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RuleCommand, ShellCommand, SubscriptionCommand,
-    WorkloadCommand,
+    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RegionCommand, RuleCommand, ShellCommand,
+    SubscriptionCommand, WorkloadCommand,
 };
 
 /// What a command does to the processes of a node.
@@ -202,6 +202,7 @@ impl Command {
                 )
                 | Self::Patroni(PatroniCommand::SkipLease)
                 | Self::Link(_)
+                | Self::Region(RegionCommand::Region(..))
                 | Self::Watch(_)
         )
     }
