@@ -1,4 +1,4 @@
-//! A sandbox's cluster: every server is a bar of WAL, in a row that doesn't change at a failover. The clients are on
+//! A cluster in which every server is a bar of WAL, in a row that doesn't change at a failover. The clients are on
 //! the left, and the replication links on the right.
 //!
 //! ```text
@@ -71,6 +71,8 @@ struct Common {
     scale: Scale,
     /// Where the primary's timeline began, while some server hasn't followed it there.
     fork: Option<Lsn>,
+    /// The end of the primary's WAL, while there is such a fork. Its standbys aren't missing anything beyond that.
+    primary_end: Option<Lsn>,
     /// The columns before the bar, where a server has a single line.
     name_width: u16,
 }
@@ -126,9 +128,11 @@ fn is_plain_standby(tree: &NodeTree, branch: usize) -> bool {
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View) {
     let rows = rows(tree, area, view);
+    let fork = fork_to_mark(tree.model, &rows);
     let common = Common {
         scale: Scale::covering(tree.model, rows.iter().filter_map(|row| row.extent)),
-        fork: fork_to_mark(tree.model, &rows),
+        fork,
+        primary_end: fork.and(primary_end(tree.model, &rows)),
         name_width: server::name_column_width(tree.model),
     };
     for row in &rows {
@@ -180,6 +184,11 @@ fn fork_to_mark(model: Model, rows: &[Row]) -> Option<Lsn> {
     let fork = model.timelines.get(model.primary_node()?.history?)?.fork?;
     let is_left_behind = |row: &Row| row.extent.is_some_and(|extent| extent.fork == Some(fork));
     rows.iter().any(is_left_behind).then_some(fork)
+}
+
+fn primary_end(model: Model, rows: &[Row]) -> Option<Lsn> {
+    let primary = rows.iter().find(|row| Some(&row.node.name) == model.primary.as_ref())?;
+    Some(primary.extent?.end)
 }
 
 fn describe_hidden(tree: &NodeTree, rows: &[Row], view: &View) -> (String, Style) {

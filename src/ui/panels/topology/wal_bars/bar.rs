@@ -112,14 +112,15 @@ pub(super) struct BarLook {
     pub missing: Option<Style>,
 }
 
-pub(super) fn render(buf: &mut Buffer, line: Rect, shape: BarShape, look: &BarLook) {
+/// `target` is the column at which the bar would end without lag.
+pub(super) fn render(buf: &mut Buffer, line: Rect, shape: BarShape, target: u16, look: &BarLook) {
     let (solid, style) = look.solid;
     let mut fill = |from: u16, to: u16, symbol, style| fill_row(buf, line.x + from..line.x + to, line.y, symbol, style);
     fill(0, shape.replayed, solid, style);
     fill(shape.replayed, shape.received, '░', style);
     fill(shape.received, shape.overhang, '▚', look.overhang);
     if let Some(style) = look.missing {
-        fill(shape.overhang, line.width, '·', style);
+        fill(shape.overhang, target.max(shape.overhang), '·', style);
     }
 }
 

@@ -73,7 +73,10 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
             has_lost_writes: lost > 0,
         };
         let shape = BarShape::of(extent, &common.scale, bar_area.width, emphasis);
-        bar::render(buf, bar_area, shape, &look(row, alarm, theme));
+        let target = common
+            .primary_end
+            .map_or(bar_area.width, |end| common.scale.columns(end, bar_area.width));
+        bar::render(buf, bar_area, shape, target, &look(row, alarm, theme));
         if area.height == 1 {
             let filled = if shape.overhang > shape.received {
                 shape.overhang
