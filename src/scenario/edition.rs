@@ -120,7 +120,7 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
         );
     }
 
-    if last == 0
+    if first_key_span("solution").is_none()
         && !is_student_copy
         && let Some(task) = first_key_span("task")
     {

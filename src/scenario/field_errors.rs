@@ -107,6 +107,9 @@ pub(crate) fn advise_on_value(field: &Field, value: &DeValue<'_>) -> Option<Stri
             "write it without quotes"
         }
         (FieldKind::Integer(..), DeValue::String(_)) => field.help,
+        (FieldKind::Integers(..), DeValue::String(_)) if field.name == "solution" => {
+            "after the task, start a new [[step]] with solution = 1 and do = \"…\""
+        }
         (FieldKind::List, DeValue::String(text)) => {
             let items = joined(text.split(',').map(str::trim), "\", \"");
             return Some(format!("write [\"{items:.80}\"]"));

@@ -23,6 +23,7 @@ use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
 
 mod dry_run;
+mod likely_failures;
 mod refusal;
 mod rule_names;
 
@@ -69,6 +70,8 @@ struct FlowChecker<'r, 'a> {
     closed: BTreeSet<NodeName>,
     /// False once a step couldn't be played because of an error.
     knows_state: bool,
+    /// Whether a step so far may have run `verify`.
+    has_verified: bool,
     /// Unknown names that aren't reported: an unreadable step may have created them, or they already have an error.
     excused_names: BTreeSet<String>,
 }
@@ -84,6 +87,7 @@ pub fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut
         sessions: BTreeMap::new(),
         closed: BTreeSet::new(),
         knows_state: header.is_complete,
+        has_verified: false,
         excused_names: BTreeSet::new(),
     };
     for spanned in steps.iter_mut() {
@@ -270,6 +274,16 @@ impl FlowChecker<'_, '_> {
         }
 
         self.check_goal_parts(spanned);
+        self.warn_of_likely_failure(spanned);
+    }
+
+    fn warn_of_likely_failure(&mut self, spanned: &SpannedStep) {
+        if self.knows_state
+            && let Some(why) = likely_failures::explain(&spanned.step, &self.run, self.has_verified)
+        {
+            self.reader.warning(spanned.span.clone(), why);
+        }
+        self.has_verified |= likely_failures::may_verify(&spanned.step);
     }
 
     /// Checks a goal's queries and test, what it forbids, the target state of a "Your turn", and their feedback.

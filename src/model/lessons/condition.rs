@@ -245,7 +245,9 @@ impl FromStr for Condition {
     type Err = ConditionError;
 
     fn from_str(text: &str) -> Result<Self, ConditionError> {
-        Self::parse(text).map_err(|error| suggestion::unknown_operator(text).unwrap_or(error))
+        Self::parse(text).map_err(|error| {
+            suggestion::unknown_operator(text).unwrap_or_else(|| suggestion::with_related_quantity(text, error))
+        })
     }
 }
 

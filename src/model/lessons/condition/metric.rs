@@ -87,7 +87,7 @@ impl Metric {
     }
 
     /// The command that reads it, if it isn't live.
-    pub(super) fn reading_command(&self) -> Option<&'static str> {
+    pub fn reading_command(&self) -> Option<&'static str> {
         match self.quantity.name {
             "copies" => Some("diff"),
             // Only `verify` finds these out.

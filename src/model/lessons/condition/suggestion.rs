@@ -15,6 +15,9 @@ const QUANTITY_SYNONYMS: &Synonyms = &[
     (&["master"], "primary"),
 ];
 
+/// Quantities that are easily taken for each other, because PostgreSQL's views use their names differently.
+const RELATED_QUANTITIES: [&[&str]; 2] = [&["replay_lag", "replay_age"], &["state", "link", "role", "sync_state"]];
+
 const SUGGESTIONS_MAX: usize = 4;
 
 pub(super) fn unknown_quantity(name: &str) -> ConditionError {
@@ -75,4 +78,19 @@ pub(super) fn unknown_operator(text: &str) -> Option<ConditionError> {
         }
     }
     None
+}
+
+/// Adds a suggestion to the error if the condition's value suits a related quantity.
+pub(super) fn with_related_quantity(text: &str, error: ConditionError) -> ConditionError {
+    let Some((name, rest)) = text.split_once('(') else {
+        return error;
+    };
+    let family = RELATED_QUANTITIES
+        .into_iter()
+        .find(|names| names.contains(&name.trim()));
+    let mut others = family.into_iter().flatten();
+    match others.find_map(|other| Condition::parse(&format!("{other}({rest}")).ok()) {
+        Some(condition) => ConditionError(format!("{error}; did you mean `{condition}`?")),
+        None => error,
+    }
 }

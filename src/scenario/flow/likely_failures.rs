@@ -1,0 +1,67 @@
+//! Steps that are valid, but will fail unless the learner does something that the lesson doesn't mention.
+
+use replab_model::cluster::command::Command;
+use replab_model::cluster::nodes::sample::Role;
+use replab_model::lessons::condition::Condition;
+use replab_model::lessons::script::{Step, StepKind};
+
+use super::dry_run::DryRun;
+
+const WRITING_KEYWORDS: [&str; 6] = ["insert", "update", "delete", "create", "drop", "truncate"];
+
+/// `run` has the cluster's state at the step, and `has_verified` says whether an earlier step may have run `verify`.
+pub(super) fn explain(step: &Step, run: &DryRun, has_verified: bool) -> Option<String> {
+    let needs_verify = |condition: &Condition| condition.metric().reading_command() == Some("verify");
+    if let StepKind::Expect { condition, .. } = &step.kind
+        && needs_verify(condition)
+        && !has_verified
+    {
+        let name = condition.quantity_name();
+        return Some(format!(
+            "`{name}` is unknown until the rows have been counted: add a step with do = \"verify\" before this one"
+        ));
+    }
+
+    let mut conditions = step.conditions().iter().chain(&step.holds);
+    conditions
+        .find_map(explain_rule)
+        .or_else(|| explain_statement(step, run))
+}
+
+/// A learner or a task's test may run it too.
+pub(super) fn may_verify(step: &Step) -> bool {
+    let is_task = matches!(step.kind, StepKind::Task(_));
+    is_task || step.commands().contains(&Command::VERIFY)
+}
+
+fn explain_rule(condition: &Condition) -> Option<String> {
+    let word = condition.expected_word()?.to_lowercase();
+    let is_mode = ["on", "sync", "async", "first", "any"].contains(&word.as_str());
+    (condition.quantity_name() == "rule" && is_mode).then(|| {
+        format!("`rule` is off or a whole rule, such as ANY 1 (s1, s2), but not `{word}`; to accept any rule, write rule != off")
+    })
+}
+
+fn explain_statement(step: &Step, run: &DryRun) -> Option<String> {
+    let query = step.query()?;
+    let expects_failure = step.may_fail || step.refused.is_some() || query.expected.error.is_some();
+    if expects_failure || query.within_ms.is_some() || run.is_under_patroni() {
+        return None;
+    }
+
+    let name = &query.sql.node;
+    let node = run.lab.groups.iter().find_map(|group| group.node(name))?;
+    if node.is_down() {
+        return Some(format!(
+            "{name} is down here: start it first, or name another node in `on`"
+        ));
+    }
+
+    let keyword = query.sql.text.split_whitespace().next()?.to_lowercase();
+    let is_refused = node.role() == Some(Role::Standby) && WRITING_KEYWORDS.contains(&keyword.as_str());
+    is_refused.then(|| {
+        format!(
+            "{name} is a read-only standby here: write to the primary, or expect the refusal with error = \"25006\""
+        )
+    })
+}
