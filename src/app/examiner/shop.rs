@@ -114,6 +114,9 @@ async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Ve
             if byte != b'\n' {
                 line.push(byte);
             } else if activity.count_line(&String::from_utf8_lossy(&std::mem::take(&mut line))) {
+                if activity.orders > 1 {
+                    activity.longest_gap_ms = activity.longest_gap_ms.max(ordered_at.elapsed().as_millis() as u64);
+                }
                 ordered_at = Instant::now();
             }
         }

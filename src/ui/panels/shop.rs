@@ -19,6 +19,8 @@ pub(crate) fn activity_lines(model: Model, width: usize, theme: &Theme) -> Vec<L
     let mut orders = vec![span!(theme.strong; "shop: {} saved", metrics::plural(shop.orders as usize, "order"))];
     if shop.idle_ms >= STALLED_MS {
         orders.push(span!(theme.warn; ", then none for {}", metrics::format_elapsed(shop.idle_ms)));
+    } else if shop.longest_gap_ms >= STALLED_MS {
+        orders.push(span!(theme.warn; ", with an outage of {}", metrics::format_elapsed(shop.longest_gap_ms)));
     }
 
     let mut lines = prose::wrap_spans(&orders, width, 0);

@@ -11,6 +11,9 @@ pub struct ShopActivity {
     pub orders: u64,
     /// Milliseconds since the last of them, or since the shop started.
     pub idle_ms: u64,
+    /// The longest time between two of them, in milliseconds.
+    #[serde(default)]
+    pub longest_gap_ms: u64,
     /// The orders and connection attempts that failed.
     pub errors: u64,
     /// The message of the last of them.
