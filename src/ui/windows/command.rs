@@ -13,6 +13,7 @@ use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, Cell, draw_window_frame};
+use crate::windows::confirm::is_for_other_primary;
 use crate::windows::input_line::InputLine;
 
 mod completions;
@@ -173,6 +174,7 @@ fn validation_message(text: &str, has_completions: bool, model: Model, theme: &T
     match text.parse::<Command>() {
         Err(ParseCommandError::Verb { .. }) if has_completions => Span::raw("Tab completes"),
         Err(why) => span!("{why}"),
+        Ok(command) if is_for_other_primary(model, &command) => Span::raw("Enter sends it to that node's group"),
         Ok(command) => match check_admission(model, &command) {
             Ok(()) => Span::styled("✔ Enter runs it", theme.good),
             Err(why) => span!(theme.warn; "▲ not now: {why}"),

@@ -7,7 +7,7 @@ use ratatui::text::Line;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
-use replab_model::commands::admit::{check_admission, confirmation_warning};
+use replab_model::commands::admit::{check_admission, check_task_allows, confirmation_warning};
 use replab_model::lessons::script::{Bookmark, Script};
 use replab_model::{LabStage, Model};
 
@@ -266,9 +266,23 @@ fn describe_unasked(model: Model, command: &Command) -> String {
     format!("{reason} To type a shell command, press Esc and then $.")
 }
 
+/// Whether the command only names the primary of another group. `check_admission` knows only the group that is shown, so
+/// the model validates such a command.
+pub(super) fn is_for_other_primary(model: Model, command: &Command) -> bool {
+    let [node] = &command.facts().names[..] else {
+        return false;
+    };
+    model.node(node).is_none() && model.shared.primaries.values().any(|primary| primary == node)
+}
+
 impl View {
     /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+        if is_for_other_primary(model, &command) {
+            check_task_allows(model.shared, &command)?;
+            return Ok(Some(Intent::Command(command)));
+        }
+
         check_admission(model, &command)?;
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
