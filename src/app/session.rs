@@ -82,6 +82,8 @@ pub struct LabSession {
     last_message_at: Stamp,
     /// The same by the wall clock.
     last_message_time: jiff::Timestamp,
+    /// The shells' count of inputs at the last tick.
+    shell_inputs: u64,
     workload_tx: mpsc::UnboundedSender<WorkloadRequest>,
     routings: mpsc::UnboundedSender<Routing>,
     /// Stops the heartbeat on the primary of each group.
@@ -142,6 +144,7 @@ impl LabSession {
             inbox,
             started: Instant::now(),
             last_message_at: Stamp(0),
+            shell_inputs: 0,
             last_message_time: jiff::Timestamp::now(),
             workload_tx,
             routings,
@@ -218,12 +221,23 @@ impl LabSession {
         self.record_and_apply_message(at, msg);
         if is_tick {
             self.report_shell_activity(at);
+            self.report_typing_in_turn(at);
             if !self.states.is_closed() {
                 self.states.send_replace(Arc::new(self.lab.clone()));
             }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
             self.classroom
                 .publish_lab_updates(&self.lab, marks, &self.context.secrets());
+        }
+    }
+
+    /// Reports the first typing of each turn, so that the lesson can tell the learner's work from the cluster's own.
+    fn report_typing_in_turn(&mut self, at: Stamp) {
+        let inputs = self.context.shell_activity.input_count();
+        let has_typed = std::mem::replace(&mut self.shell_inputs, inputs) != inputs;
+        let is_first = |script: &Script| script.is_learners_turn() && !script.goal.has_learner_input;
+        if has_typed && self.lab.shared.script.as_ref().is_some_and(is_first) {
+            self.record_and_apply_message(at, Msg::ShellTyping);
         }
     }
 

@@ -51,7 +51,7 @@ impl ShellActivity {
     }
 
     /// A number that grows whenever someone types in a terminal.
-    pub(crate) fn input_count(&self) -> u64 {
+    pub fn input_count(&self) -> u64 {
         lock_ignoring_poison(&self.0).inputs
     }
 

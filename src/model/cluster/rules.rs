@@ -170,6 +170,12 @@ impl Rules {
     pub(crate) fn orders_rules_under_patroni(self) -> bool {
         self >= Self::V6
     }
+
+    /// Whether a turn stays open if the cluster reaches its target state by itself. Before, that ended the turn, and its
+    /// command was a deviation from then on.
+    pub(crate) fn waits_for_slow_readers(self) -> bool {
+        self >= Self::V6
+    }
 }
 
 /// Whether the checks that were introduced with inspections apply to this node. In a live lab they apply from the

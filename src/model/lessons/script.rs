@@ -183,6 +183,9 @@ pub struct Script {
     /// goal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub learner_acted: bool,
+    /// The last turn, if its target state has ended it. The learner may still be about to give its command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn_ended_by_effect: Option<usize>,
     /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger
     /// for a superuser to run.
     #[serde(default, skip_serializing_if = "is_default")]

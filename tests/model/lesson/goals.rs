@@ -231,6 +231,7 @@ fn turn_with_a_target_state_waits_for_it() {
     let text = turn("do = [\"clients 2\", \"clients 3\"]\ndone = { sql = \"SHOW x\", on = \"p\", value = \"on\" }");
     let mut lab = Lab::live(&text, true);
     lab.answer_query(Ok("off"));
+    lab.msg(Msg::ShellTyping);
     lab.answer_query(Ok("on"));
     assert!(lab.is_done() && lab.model.first_group().writer.plan.clients == 4);
 

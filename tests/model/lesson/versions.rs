@@ -201,3 +201,24 @@ fn drill_waits_for_its_fault_to_show() {
         assert!(lab.script().at > 1, "{rules:?}");
     }
 }
+
+#[test]
+fn turn_stays_open_if_the_cluster_reaches_its_target_by_itself() {
+    const TURN: &str = r#"step = [{ do = "write 5", you = true, done = "state(s1) = frozen" }, { say = "Done" }]"#;
+    for (rules, has_typed, stays_open, deviates) in [
+        (Rules::V5, false, false, true),
+        (Rules::default(), false, true, false),
+        (Rules::default(), true, false, false),
+    ] {
+        let mut lab = lab_under(rules, TURN);
+        lab.wait_ms(50);
+        if has_typed {
+            lab.msg(Msg::ShellTyping);
+        }
+        lab.frozen("s1");
+        assert_eq!(lab.is_yours(), stays_open, "{rules:?}");
+
+        lab.asked("write 5");
+        assert_eq!(lab.script().deviating_command.is_some(), deviates, "{rules:?}");
+    }
+}

@@ -256,6 +256,7 @@ impl LessonRunner<'_> {
         script.deviating_command = None;
         script.showing_solution = false;
         script.learner_acted = false;
+        script.turn_ended_by_effect = None;
         script.has_given_up = false;
 
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {

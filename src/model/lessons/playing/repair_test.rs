@@ -81,7 +81,10 @@ pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Eff
 pub fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
     let now = lab.shared.now;
     match lab.shared.lesson_mut() {
-        Some(script) if script.is_interactive() => script.goal.test.needs_request = true,
+        Some(script) if script.is_interactive() => {
+            script.goal.has_learner_input = true;
+            script.goal.test.needs_request = true;
+        }
         Some(script) => script.goal.test.last_command_at = Some(now),
         None => {}
     }

@@ -1,5 +1,6 @@
 //! Recognises a "Your turn" by its effect: it is done when the cluster reaches its target state, by whatever means.
 
+use crate::Group;
 use crate::cluster::command::CommandOrigin;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
@@ -8,8 +9,8 @@ use crate::lessons::playing::checks::WatchResult;
 const TARGET_TIMEOUT_MS: u64 = 30_000;
 
 impl LessonRunner<'_> {
-    /// Ends the step if the learner has reached its target state. A state that has held all along is left to `Space`:
-    /// the step's text would never be seen.
+    /// Ends the step if the learner has reached its target state. A state that has held all along, or that the cluster
+    /// has reached by itself, is left to `Space`: the learner may not have read the step's text yet.
     pub(super) fn finish_if_target_is_reached(&mut self) -> bool {
         let since = self.step_started_at();
         if !self.lab.shared.rules.recognises_effects() || !self.script().is_learners_turn() {
@@ -25,8 +26,14 @@ impl LessonRunner<'_> {
         }
 
         let is_explicit = self.current_step().has_target_state();
+        let is_clusters_work = self.may_be_clusters_work();
         let script = self.script_mut();
         script.goal.was_missed |= !holds;
+        if holds && script.goal.was_missed && is_clusters_work {
+            script.goal.is_already_reached = true;
+            return false;
+        }
+
         let is_learners_work = is_explicit || (script.learner_acted && script.interfering_command.is_none());
         script.goal.is_already_reached = holds && !script.goal.was_missed && is_learners_work;
         if !holds || !script.goal.was_missed || self.is_learners_command_running() {
@@ -37,7 +44,22 @@ impl LessonRunner<'_> {
         script.action_started_at = since;
         script.interfering_command = None;
         script.learner_acted = true;
+        script.turn_ended_by_effect = Some(script.at);
         self.finish_step(true, "done by the learner".to_owned())
+    }
+
+    /// Whether the cluster can reach the target state by itself, and the lab has seen nothing of the learner in this turn.
+    fn may_be_clusters_work(&self) -> bool {
+        let shared = &self.lab.shared;
+        if !shared.rules.waits_for_slow_readers() {
+            return false;
+        }
+
+        // Without a failover manager, only a person stops or promotes a server, perhaps from outside the lab.
+        let is_managed = |group: &Group| group.patroni.is_some() || group.detector.auto.is_some();
+        let can_happen = self.current_step().has_target_state() || self.lab.groups.iter().any(is_managed);
+        let has_other_client = shared.other_writers.last_active_at > Some(self.step_started_at());
+        can_happen && !self.script().goal.has_learner_input && !has_other_client
     }
 
     /// Whether the step's target state holds, or without one, whether its command is in effect. None if samples can't

@@ -6,7 +6,7 @@ use crate::cluster::command::{Command, Sql};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{Step, StepProgress};
+use crate::lessons::script::{Script, Step, StepProgress};
 use crate::{Group, Lab, OpId};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's
@@ -21,10 +21,10 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
         return;
     }
 
-    let names = runner.lab.groups.iter().flat_map(Group::node_names);
+    let names = || runner.lab.groups.iter().flat_map(Group::node_names);
     let rules = runner.lab.shared.rules;
     let is_wanted = |wanted: &Command| {
-        wanted.is_equivalent(command, names) && (rules.normalises_sql() || sql_words(wanted) == sql_words(command))
+        wanted.is_equivalent(command, names()) && (rules.normalises_sql() || sql_words(wanted) == sql_words(command))
     };
     let is_watch = |command: &Command| command.facts().changes_watch;
 
@@ -37,10 +37,12 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
             .flat_map(Step::commands)
             .any(is_watch);
     let is_expected = script.expected_command().is_some_and(is_wanted);
+    let is_late = rules.waits_for_slow_readers() && late_command(script).is_some_and(is_wanted);
     let wrong_node = script
         .expected_command()
         .and_then(|wanted| describe_wrong_node(wanted, command));
     runner.script_mut().last_error = wrong_node;
+    runner.script_mut().goal.has_learner_input = true;
 
     if is_expected {
         runner.mark_action_start();
@@ -54,9 +56,20 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     } else if replaces_watch || !command.facts().read_only {
         runner.script_mut().learner_acted = true;
         // SQL and shell commands are no deviation: their effect is unknown, and they may only read.
-        if !command.is_by_hand() {
+        if !command.is_by_hand() && !is_late {
             runner.record_deviation(command, undo);
         }
+    }
+}
+
+/// The command of a turn that its target state has ended, until the lesson has gone past the next text.
+fn late_command(script: &Script) -> Option<&Command> {
+    let turn = script.turn_ended_by_effect?;
+    let later_steps = script.steps.get(turn + 1..script.at)?;
+    let is_recent = later_steps.iter().filter(|step| step.is_text()).count() <= usize::from(script.is_learners_turn());
+    match script.steps[turn].commands() {
+        [command] if is_recent => Some(command),
+        _ => None,
     }
 }
 

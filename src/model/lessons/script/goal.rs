@@ -60,8 +60,11 @@ pub struct GoalProgress {
     /// Whether the target state of a "Your turn", or a drill's goal, was seen not to hold: only then can the learner
     /// reach it.
     pub was_missed: bool,
-    /// Whether it has held since the step began, so that nothing is left to do.
+    /// Whether it holds without anything that the learner did during the step, so that nothing is left to do.
     pub is_already_reached: bool,
+    /// Whether the learner has given a command or typed in a shell during the step.
+    #[serde(default)]
+    pub has_learner_input: bool,
     /// Whether the command in progress is the learner's, not the lab's.
     pub is_learners_attempt: bool,
     /// Why the goal can't be reached any more.
