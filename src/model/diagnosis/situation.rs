@@ -12,7 +12,7 @@
 
 use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
-use crate::cluster::symptom::Badge;
+use crate::cluster::symptom::{Badge, Level};
 use crate::cluster::work::loss_estimate::LossEstimate;
 use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
 
@@ -278,7 +278,13 @@ impl Model<'_> {
                 troubles.push(Trouble::NoLeader);
             }
         }
-        troubles.extend(self.badges().into_iter().map(Trouble::Finding));
+
+        let mut badges = self.badges();
+        if self.shared.withholds_diagnosis() {
+            // A warning names a cause, or predicts what will happen.
+            badges.retain(|badge| badge.level == Level::Problem);
+        }
+        troubles.extend(badges.into_iter().map(Trouble::Finding));
         troubles
     }
 }

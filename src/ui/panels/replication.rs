@@ -225,9 +225,9 @@ fn describe_recovery_settings(node: &Node) -> Option<String> {
     Some(format!("delayed: recovery_min_apply_delay = {delay}"))
 }
 
-/// The next step for a lost slot, as its finding has it. A task keeps that to itself.
+/// The next step for a lost slot, as its finding has it. A lesson may be about to ask for that.
 fn advice_for_slot(model: Model, slot: &Slot) -> Option<String> {
-    if model.shared.hides_causes() {
+    if model.shared.withholds_diagnosis() {
         return None;
     }
 

@@ -74,14 +74,18 @@ impl<'a> Status<'a> {
         }
     }
 
-    /// Whether a task hides the situation. If it hides the faults, the lab may only seem to be healthy.
+    /// Whether a lesson hides the situation. If it hides faults or warnings, the lab may only seem to be healthy.
     fn is_secret(&self, view: &View) -> bool {
         let hides_faults = self.model.shared.script.as_ref().is_some_and(Script::hides_faults);
         match self.situation {
             Situation::Stale(_) => false,
-            Situation::Ok if hides_faults => true,
+            Situation::Ok if hides_faults || self.withholds_warning() => true,
             _ => title::is_secret(self.model, view),
         }
+    }
+
+    fn withholds_warning(&self) -> bool {
+        self.model.shared.withholds_diagnosis() && !self.model.badges().is_empty()
     }
 
     /// Whether a panel on the screen ends with the consequence.

@@ -38,6 +38,11 @@ impl Shared {
         self.lesson().is_some_and(Script::hides_causes)
     }
 
+    /// Whether the lab's diagnosis could answer a task or a question of the lesson.
+    pub fn withholds_diagnosis(&self) -> bool {
+        self.hides_causes() || self.script.as_ref().is_some_and(Script::withholds_diagnosis)
+    }
+
     /// Whether a fault would be the answer to the task on the screen.
     pub(crate) fn hides_faults(&self) -> bool {
         self.script.as_ref().is_some_and(Script::hides_faults)

@@ -23,6 +23,9 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
     if let Some((_, why)) = &model.shared.engine_down {
         return vec![why.clone()];
     }
+    if model.shared.script.as_ref().is_some_and(Script::is_awaiting_answer) {
+        return Vec::new();
+    }
     if let Some(countdown) = describe_election(model).or_else(|| describe_lease(model)) {
         return vec![countdown];
     }
@@ -59,7 +62,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
 /// A lesson explains what will happen and what to do, or asks about it. So this only adds what was observed.
 fn sentence_in_lesson(situation: &Situation, script: &Script, model: Model) -> Option<String> {
     let explanation = match situation {
-        _ if script.is_awaiting_answer() => None,
+        _ if script.withholds_diagnosis() => None,
         Situation::LostWrites(_, loss) => describe_lost_writes(model, *loss),
         Situation::NoPrimary(_) | Situation::Fault(_) => explain_finding(situation, model),
         _ => None,
