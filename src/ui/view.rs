@@ -130,7 +130,7 @@ impl Panel {
             return None;
         };
         Some(match part {
-            ScreenPart::Cluster => Self::Cluster,
+            ScreenPart::Cluster | ScreenPart::Wal => Self::Cluster,
             ScreenPart::Replication => Self::Replication,
             ScreenPart::Patroni => Self::Patroni,
             ScreenPart::Waiting => Self::Commits,

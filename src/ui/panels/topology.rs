@@ -6,7 +6,8 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Line;
-use replab_model::{Lab, NodeName};
+use replab_model::lessons::script::Script;
+use replab_model::{Lab, Model, NodeName};
 
 use crate::panels::topology::forks::fitting_fork_note;
 use crate::panels::topology::tree::NodeTree;
@@ -33,7 +34,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     if area.height == 1 {
         return strip::render(buf, area, lab, view);
     }
-    if has_wal_bars(lab) {
+    if has_wal_bars(lab.first_group()) {
         return wal_bars::render(buf, area, &NodeTree::of(lab.first_group()), view);
     }
 
@@ -75,9 +76,9 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
 }
 
-/// Whether the lab is a sandbox with one group. A lesson's texts refer to boxes and arrows.
-fn has_wal_bars(lab: &Lab) -> bool {
-    lab.shared.script.is_none() && lab.group_count() == 1
+/// Whether the lab has one group, and is a sandbox or a lesson that asks for the bars. Other texts refer to boxes and arrows.
+pub(crate) fn has_wal_bars(model: Model) -> bool {
+    model.shared.group_names.len() <= 1 && model.shared.script.as_ref().is_none_or(Script::shows_wal)
 }
 
 /// How a lesson draws the nodes of one group; boxes are in the order of the tree.
@@ -125,7 +126,7 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
             .collect();
     }
 
-    if has_wal_bars(lab) {
+    if has_wal_bars(lab.first_group()) {
         let tree = NodeTree::of(lab.first_group());
         let rows = wal_bars::layout(&tree, area, view).into_iter();
         return rows
@@ -162,7 +163,7 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(crate) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
-    if has_wal_bars(lab) {
+    if has_wal_bars(lab.first_group()) {
         return lab.groups[0].node_names().map(|name| (0, name)).collect();
     }
 

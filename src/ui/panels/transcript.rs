@@ -8,6 +8,7 @@ use replab_model::Model;
 use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Script, TranscriptEntry};
 
+use crate::panels::topology;
 use crate::text::{command_lines, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
@@ -48,9 +49,8 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
 /// As in a terminal, the oldest lines go first. Only the last command is kept whatever it has printed.
 fn ranked_lines(model: Model, width: usize, theme: &Theme) -> Vec<(Importance, Line<'static>)> {
     let highlights = model.shared.script.iter().flat_map(Script::highlights);
-    let is_evidence = highlights
-        .filter_map(Panel::for_highlight)
-        .all(|panel| panel == Panel::Cluster);
+    let mut panels = highlights.filter_map(Panel::for_highlight);
+    let is_evidence = panels.all(|panel| panel == Panel::Cluster) && !topology::has_wal_bars(model);
 
     let mut lines = Vec::new();
     for (age, entry) in entries(model).iter().rev().enumerate() {

@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::Lab;
-use replab_model::lessons::script::{HighlightTarget, Script};
+use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
 
 use crate::panels::topology;
 use crate::screen::layout::ScreenLayout;
@@ -31,7 +31,13 @@ const DOUBLE: [(&str, &str); 8] = [
 pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> (Vec<Rect>, Vec<HighlightTarget>) {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
+    let has_wal_bars = topology::has_wal_bars(lab.first_group());
     let area = |target: &HighlightTarget| match target {
+        // The bars have no frame that could be marked.
+        HighlightTarget::Part(ScreenPart::Wal | ScreenPart::Cluster) if has_wal_bars => cluster.map(|_| Rect::ZERO),
+        HighlightTarget::Node(name) if has_wal_bars => {
+            Some(widgets::top_rows(topology::node_area(cluster?, lab, view, name)?, 1))
+        }
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
         HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
     };

@@ -31,10 +31,12 @@ pub enum ScreenPart {
     Slots,
     Journal,
     Patroni,
+    /// The cluster, with each server's WAL as a bar.
+    Wal,
 }
 
 /// The keyword of each part in lesson files.
-pub const SCREEN_PARTS: [(&str, ScreenPart); 16] = [
+pub const SCREEN_PARTS: [(&str, ScreenPart); 17] = [
     ("cluster", ScreenPart::Cluster),
     ("replication", ScreenPart::Replication),
     ("waiting", ScreenPart::Waiting),
@@ -51,6 +53,7 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 16] = [
     ("slots", ScreenPart::Slots),
     ("journal", ScreenPart::Journal),
     ("patroni", ScreenPart::Patroni),
+    ("wal", ScreenPart::Wal),
 ];
 
 impl ScreenPart {
@@ -172,6 +175,12 @@ impl Script {
         texts
             .filter_map(|at| Some(self.steps.get(at)?.highlights.as_slice()))
             .filter(|all| !all.is_empty())
+    }
+
+    /// Whether the cluster is drawn as bars of WAL. They stay until a text highlights something else.
+    pub fn shows_wal(&self) -> bool {
+        let latest = self.highlights_so_far().next().unwrap_or_default();
+        latest.contains(&HighlightTarget::Part(ScreenPart::Wal))
     }
 
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.

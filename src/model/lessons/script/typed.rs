@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::log::logged_errors::Activity;
 use crate::commands::ByHand;
-use crate::lessons::script::{Script, Step, StepKind};
+use crate::lessons::script::{HighlightTarget, Script, Step, StepKind};
 use crate::{Model, NodeName};
 
 /// A line of `sh` that a step has run, and the end of its output.
@@ -131,8 +131,9 @@ impl Script {
         if self.current_step().is_some_and(is_learners) || self.lines_in_text().contains(&line) {
             let ShellLine { node, script } = line;
             let step = self.at;
+            let is_repeated = |entry: &TranscriptEntry| entry.node == node && entry.script == script;
             self.transcript
-                .retain(|entry| entry.step < step || (entry.step == step && entry.script != script));
+                .retain(|entry| entry.step < step || (entry.step == step && !is_repeated(entry)));
             self.transcript.push(TranscriptEntry {
                 step,
                 node,
@@ -143,7 +144,7 @@ impl Script {
     }
 
     /// The transcript for the screen: what the lab has typed since the current text appeared, or else just before it.
-    /// An answer keeps the transcript of its question.
+    /// An answer keeps the transcript of its question, and other texts keep it for as long as nothing needs its place.
     pub fn shown_transcript(&self) -> &[TranscriptEntry] {
         let Some(text) = self.displayed_text_index() else {
             return &[];
@@ -155,7 +156,10 @@ impl Script {
         let question = self.steps[text].revealed_question_index().unwrap_or(text);
         let starts = [text, text_before(text), text_before(question.min(text))].map(position);
         let start = starts.into_iter().find(|start| *start < end);
-        let entries = &self.transcript[start.unwrap_or(end)..end];
+        let entries = match start {
+            Some(start) => &self.transcript[start..end],
+            None => self.kept_transcript(&self.transcript[..end], text),
+        };
 
         // A solution names the fault, which the question after it may ask for.
         let is_solution = |entry: &TranscriptEntry| self.steps.get(entry.step).is_some_and(|step| step.is_solution);
@@ -165,6 +169,25 @@ impl Script {
         } else {
             entries
         }
+    }
+
+    /// What the last of the `earlier` steps has typed, if that stays for this text. Otherwise the layout would change
+    /// back and forth in a lesson that the lab types.
+    fn kept_transcript<'a>(&self, earlier: &'a [TranscriptEntry], text: usize) -> &'a [TranscriptEntry] {
+        let Some(last) = earlier.chunk_by(|a, b| a.step == b.step).next_back() else {
+            return &[];
+        };
+
+        let needs_place = |step: &Step| {
+            let is_part = |target: &HighlightTarget| matches!(target, HighlightTarget::Part(_));
+            step.is_solution || step.highlights.iter().any(is_part)
+        };
+        let steps_since = self.steps.get(last[0].step..=text).unwrap_or_default();
+        // A learner who has a shell may have typed something newer.
+        if self.learner.shells > 0 || self.hides_causes() || steps_since.iter().any(needs_place) {
+            return &[];
+        }
+        last
     }
 
     /// The transcript that a web page puts below a text: that of the turn which the text announces, and whatever else

@@ -9,6 +9,7 @@ use replab_model::Model;
 use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress};
 
 use crate::panels::lesson;
+use crate::panels::topology::{self, wal_bars};
 use crate::screen::layout::shell::TABLE_HEIGHT;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
@@ -134,21 +135,54 @@ impl PaneAllocator<'_> {
     /// Puts the cluster and one panel side by side on a wide screen. Otherwise the cluster is above the panel; in a low
     /// area it is beside a table, or has only one line.
     pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
-        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
-        let drawing = (nodes * 2 + 2).clamp(7, 9);
-        let min_width = |panel: Panel| {
-            let is_wide = panel.is_diagram() || panel == Panel::Compared;
-            if is_wide { DIAGRAM.0 } else { TABLE_WIDTH }
-        };
-        let min_height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { 8 };
-        let fits_beside = |panel| area.width >= CLUSTER_WIDTH + min_width(panel);
-        let fits_below = |panel| area.height >= drawing + min_height(panel);
-        let Some(panel) = self.panel_to_show(|panel| fits_beside(panel) || fits_below(panel)) else {
+        if self.shows_wal() && self.focused_or_pointed_panel().is_none() {
+            return self.lay_out_wal_bars(area);
+        }
+
+        let fits = |panel| fits_beside_cluster(panel, area) || self.fits_below_cluster(panel, area);
+        let Some(panel) = self.panel_to_show(fits) else {
             return self.place_panel(Panel::Cluster, area);
         };
+        let rest = self.place_cluster_next_to(panel, area);
+        self.place_lesson_panel(panel, rest);
+    }
 
+    pub(super) fn shows_wal(&self) -> bool {
+        self.model.shared.script.is_some() && topology::has_wal_bars(self.model)
+    }
+
+    /// The bars need the whole width. As in a sandbox, the timeline is below them, if it fits.
+    fn lay_out_wal_bars(&mut self, area: Rect) {
+        let (bars, rest) = split_rows(area, wal_bars::needed_height(self.model, area.height, area.height));
+        self.place_panel(Panel::Cluster, bars);
+        if rest.height >= DIAGRAM.1 {
+            self.place_panel(Panel::Timeline, rest);
+        }
+    }
+
+    pub(super) fn focused_or_pointed_panel(&self) -> Option<Panel> {
+        let focused = self
+            .unplaced_panels()
+            .into_iter()
+            .find(|panel| *panel == self.view.focus);
+        focused.or(self.pointed_panel())
+    }
+
+    /// The lines that the cluster's drawing needs.
+    fn drawing_height(&self) -> u16 {
+        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
+        (nodes * 2 + 2).clamp(7, 9)
+    }
+
+    fn fits_below_cluster(&self, panel: Panel, area: Rect) -> bool {
+        area.height >= self.drawing_height() + min_height(panel)
+    }
+
+    /// Places the cluster, and returns what is left of the area for this panel.
+    pub(super) fn place_cluster_next_to(&mut self, panel: Panel, area: Rect) -> Rect {
+        let drawing = self.drawing_height();
         let is_tall = area.height >= drawing + DIAGRAM.1;
-        let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside(panel) && !is_tall) {
+        let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside_cluster(panel, area) && !is_tall) {
             // The cluster is as wide beside a table as beside a diagram, where that fits.
             let widest = if fits_beside_diagram(area) {
                 area.width - DIAGRAM.0
@@ -157,7 +191,7 @@ impl PaneAllocator<'_> {
             };
             let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
             split_columns(area, (area.width * share / 100).min(widest))
-        } else if fits_below(panel) {
+        } else if self.fits_below_cluster(panel, area) {
             let cluster_height = area.height.div_ceil(2).min(area.height - min_height(panel));
             split_rows(area, cluster_height.max(drawing))
         } else if self.status.height > 1 && self.status.bottom() == area.y {
@@ -173,7 +207,7 @@ impl PaneAllocator<'_> {
             split_rows(area, 1)
         };
         self.place_panel(Panel::Cluster, cluster);
-        self.place_lesson_panel(panel, rest);
+        rest
     }
 
     /// The panel in focus; else the one that the text highlights; else the one last focused or highlighted. For a text
@@ -182,18 +216,12 @@ impl PaneAllocator<'_> {
     fn panel_to_show(&self, leaves_drawing: impl Fn(Panel) -> bool) -> Option<Panel> {
         let model = self.model;
         let view = self.view;
-        let deck = self.unplaced_panels();
-        if deck.contains(&view.focus) {
-            return Some(view.focus);
-        }
-
-        let script = model.shared.script.as_ref();
-        if let Some(script) = script
-            && let Some(panel) = panels_of(script.highlights(), model).next()
-        {
+        if let Some(panel) = self.focused_or_pointed_panel() {
             return Some(panel);
         }
 
+        let deck = self.unplaced_panels();
+        let script = model.shared.script.as_ref();
         let latest = script.and_then(|script| script.highlights_so_far().next());
         let is_about_cluster = latest.is_none_or(|all| panels_of(all, model).next().is_none());
         let focused = view.recent.iter().copied().filter(|panel| deck.contains(panel));
@@ -272,4 +300,14 @@ impl PaneAllocator<'_> {
 
 fn fits_beside_diagram(area: Rect) -> bool {
     area.width >= CLUSTER_WIDTH + DIAGRAM.0
+}
+
+fn fits_beside_cluster(panel: Panel, area: Rect) -> bool {
+    let is_wide = panel.is_diagram() || matches!(panel, Panel::Compared | Panel::Transcript);
+    let width = if is_wide { DIAGRAM.0 } else { TABLE_WIDTH };
+    area.width >= CLUSTER_WIDTH + width
+}
+
+fn min_height(panel: Panel) -> u16 {
+    if panel.is_diagram() { DIAGRAM.1 } else { 8 }
 }

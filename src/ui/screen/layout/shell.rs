@@ -31,8 +31,9 @@ impl PaneAllocator<'_> {
         if !self.view.has_lesson(self.model) || self.view.is_shell_in_use(self.model) {
             return true;
         }
+        let needs_rows = self.pointed_panel().is_some() || self.shows_wal();
         let has_width_for_both = body.width >= 2 * COMMAND_WIDTH;
-        !self.shows_recipe() && !self.shows_transcript() && (has_width_for_both || self.pointed_panel().is_none())
+        !self.shows_recipe() && !self.shows_transcript() && (has_width_for_both || !needs_rows)
     }
 
     pub(super) fn pointed_panel(&self) -> Option<Panel> {

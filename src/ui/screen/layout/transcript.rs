@@ -20,21 +20,18 @@ impl PaneAllocator<'_> {
         !script.shown_transcript().is_empty() && !is_working && !self.shows_recipe()
     }
 
-    /// The transcript takes the place of the panels. If the text or the user needs one of those, it gets the rows that
-    /// the panel or the text can spare, whichever are more.
+    /// The transcript takes the place of the panel next to the cluster, however long it is. If the text or the user needs
+    /// that panel, the transcript gets the rows that the text or the panel can spare, whichever are more.
     pub(super) fn lay_out_with_transcript(&mut self, upper: Rect, text: Rect) {
-        let (essential, whole) = transcript::heights(upper.width, self.model, &self.view.theme);
-        let focused = self
-            .unplaced_panels()
-            .into_iter()
-            .find(|panel| *panel == self.view.focus);
-        let typed = if let Some(panel) = focused.or(self.pointed_panel()) {
+        let bars = self.shows_wal().then_some(Panel::Cluster);
+        let typed = if let Some(panel) = self.focused_or_pointed_panel().or(bars) {
+            let (essential, whole) = transcript::heights(upper.width, self.model, &self.view.theme);
             let wanted = panel.wanted_height(self.model).unwrap_or(DIAGRAM.1);
             let spare_above = upper.height.saturating_sub(wanted).min(whole);
             let spare_below = text
                 .height
                 .saturating_sub(lesson::essential_height(text, self.model, self.view));
-            if spare_above < whole && spare_below >= spare_above.max(essential) {
+            if spare_below >= spare_above.max(essential) {
                 self.lay_out_cluster_and_panel(upper);
                 return self.place_text_above_transcript(text);
             }
@@ -44,10 +41,7 @@ impl PaneAllocator<'_> {
             self.lay_out_cluster_and_panel(panels);
             typed
         } else {
-            let height = upper.height.saturating_sub(whole);
-            let (cluster, typed) = split_rows(upper, if height < PANEL_HEIGHT { 1 } else { height });
-            self.place_panel(Panel::Cluster, cluster);
-            typed
+            self.place_cluster_next_to(Panel::Transcript, upper)
         };
 
         if typed.height >= MIN_HEIGHT {
