@@ -15,6 +15,7 @@ use replab_model::vocabulary::text::{capitalize, escape_keeping_newlines, plural
 use replab_model::{Lab, LabStage, Lsn, Model, Node, Shared, Stamp};
 use replab_report::Report;
 use replab_ui::class::Schedule;
+use replab_ui::class::agenda::Agenda;
 
 use crate::app::print::{journal_line, print, print_message, print_or_exit};
 use crate::app::session::LabSession;
@@ -45,6 +46,8 @@ pub struct RunMode {
     pub table: bool,
     /// The lesson's position in its class, if it is part of one.
     pub class: Option<Schedule>,
+    /// What the screen shows first, if the lesson opens a lecture.
+    pub agenda: Option<Agenda>,
     /// Whether the next lesson is that of the core path.
     pub on_core_path: bool,
     /// The viewers and the teacher's list, which persist across labs.

@@ -97,6 +97,7 @@ pub async fn choose_from_start_menu(
 fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> Result<()> {
     view.keep = mode.keep;
     view.class.clone_from(&mode.class);
+    view.agenda.clone_from(&mode.agenda);
     if let Some(script) = lab.shared.lesson() {
         if script.hand_in.is_some() {
             view.attempt_rule = Some(describe_attempt_rule(course));

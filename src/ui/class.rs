@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::prose;
 
+pub mod agenda;
 pub mod notes;
+pub(crate) mod presenter;
 
 /// The columns of a choice in the one-line result of a vote.
 const CHOICE_WIDTH: usize = 30;

@@ -199,6 +199,13 @@ impl View {
             };
         }
 
+        let key = self.translate_page_key(lab, key);
+        // Any key closes the agenda, and only one that continues has no other effect.
+        let has_closed_agenda = lab.shared.stage == LabStage::Live && self.agenda.take().is_some();
+        if has_closed_agenda && matches!(key, Key::Char(' ' | '.') | Key::Enter) {
+            return None;
+        }
+
         if let Some(play) = actions::lesson_playback_for_key(model, key) {
             return Some(Intent::Play(play));
         }

@@ -164,6 +164,12 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
         hints::render(buf, screen.hints, model, view);
     }
 
+    if let Some(agenda) = &view.agenda
+        && status.is_some()
+    {
+        agenda.draw(buf, &view.theme);
+    }
+
     for window in &view.windows {
         match screen.area_above_instructions(model) {
             Some(area) if window.stays_above_lesson() => draw_within(buf, area, |part| window.draw(part, model, view)),

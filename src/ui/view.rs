@@ -12,6 +12,7 @@ use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
+use crate::class::agenda::Agenda;
 use crate::class::{ClassStatus, Schedule};
 use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
@@ -276,6 +277,10 @@ pub struct View {
     pub keep: bool,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
+    /// A lecture's first screen, until a key is pressed or the lesson moves on.
+    pub agenda: Option<Agenda>,
+    /// In a class: the step whose explanation the presenter has asked for, after its output.
+    pub explained_step: Option<usize>,
     pub next_lesson: NextLesson,
     /// The title of the course's stage that ends with this lesson.
     pub ending_stage: Option<String>,
@@ -484,6 +489,14 @@ impl View {
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
         if is_new_text {
+            // Another program can play the lesson without pressing a key.
+            if lab
+                .shared
+                .lesson()
+                .is_some_and(|script| script.page_number_and_total().0 > 1)
+            {
+                self.agenda = None;
+            }
             self.scroll.remove(&Panel::Lesson);
             self.scroll.remove(&Panel::Trace);
             self.scroll.remove(&Panel::Transcript);

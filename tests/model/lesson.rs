@@ -4,6 +4,7 @@ mod feedback;
 mod goals;
 mod homework;
 mod keys;
+mod presenter;
 mod queries;
 mod quotations;
 mod repair_tests;

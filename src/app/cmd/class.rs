@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, bail};
 use replab_scenario::LoadError;
 use replab_ui::class::Schedule;
+use replab_ui::class::agenda::Agenda;
 
 use crate::app::headless::RunMode;
 use crate::app::print::print;
@@ -54,7 +55,16 @@ pub async fn run(
     mode.classroom
         .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
 
-    let played = play_lessons(common, mode, &lessons, length).await;
+    let schedules = Schedule::for_lessons(&lessons, length.map(|time| time.as_secs() / 60));
+    let starts = schedules.iter().map(|schedule| schedule.from_min);
+    let titles = files.iter().map(|file| file.script.title.clone());
+    // In autoplay, nobody would close it.
+    let agenda = (is_lecture && !mode.autoplay).then(|| Agenda {
+        title: course.title,
+        lessons: starts.zip(titles).collect(),
+    });
+
+    let played = play_lessons(common, mode, &lessons, schedules, agenda).await;
     if !mode.is_silent() {
         // A terminal that was closed must not change the exit code.
         let _ = print(&mode.classroom.summary());
@@ -67,15 +77,16 @@ async fn play_lessons(
     common: &GlobalOptions,
     mode: &RunMode,
     lessons: &[(String, u64)],
-    length: Option<Duration>,
+    schedules: Vec<Schedule>,
+    mut agenda: Option<Agenda>,
 ) -> Result<u8> {
     let started = Instant::now();
     let mut worst = exit::OK;
-    let schedules = Schedule::for_lessons(lessons, length.map(|time| time.as_secs() / 60));
     for (schedule, (name, _)) in schedules.into_iter().zip(lessons) {
         let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mode = RunMode {
             class: Some(Schedule { before_us, ..schedule }),
+            agenda: agenda.take(),
             ..mode.clone()
         };
         let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;

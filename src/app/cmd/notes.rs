@@ -33,7 +33,10 @@ fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody
     }
 
     let chapter = notes.map_or(0, |notes| notes.chapter_number);
+    let is_class = notes.is_some_and(|notes| notes.class.is_some());
     match key {
+        // A presenter's remote sends its keys to whichever window has the focus.
+        Key::Char(' ' | '.') | Key::PageDown | Key::PageUp if is_class => Some(RequestBody::Press(key.to_string())),
         Key::Char(' ' | '.') | Key::Enter => command("next"),
         Key::Backspace => command("back"),
         Key::Char('H') => command("hint"),

@@ -294,6 +294,8 @@ pub enum Playback {
     Hint,
     /// Continue after a task that has no solution to show, without its points.
     GiveUp,
+    /// Continue without the learner: leave the question unanswered, or let the lab solve the task.
+    Pass,
     /// Test the repair as soon as the goal holds.
     Test,
     /// Go to this chapter, counted from 0: the cluster is rebuilt and brought to that state.

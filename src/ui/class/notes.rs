@@ -62,12 +62,13 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// The notes of the lesson that is running; None without one.
+    /// The notes of the lesson that is running; None without one. For homework they show no more than its screen does,
+    /// because the student can open them.
     pub fn for_running_lesson(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
         let at = script.current_index();
         let note = |step: usize| {
-            if is_homework(script) {
+            if script.is_homework() {
                 None
             } else {
                 script.steps.get(step)?.note.clone()
@@ -77,7 +78,7 @@ impl Notes {
         // Nothing comes after a step that has stopped the lesson.
         let mut next = None;
         let mut next_note = None;
-        if script.fatal_step_index().is_none() && !is_homework(script) {
+        if script.fatal_step_index().is_none() && !script.is_homework() {
             next = describe_step(script, at + 1);
             next_note = (at + 1..script.steps.len()).find_map(|i| Some((script.page_number_of_step(i), note(i)?)));
         }
@@ -140,17 +141,12 @@ impl Notes {
     }
 }
 
-/// The notes of such a lesson show no more than its screen does, because the student can open them.
-fn is_homework(script: &Script) -> bool {
-    script.is_student_copy || script.hand_in.is_some()
-}
-
 /// A step in a line, with a question's answer: only the presenter reads it.
 fn describe_step(script: &Script, step_index: usize) -> Option<String> {
     let step = script.steps.get(step_index)?;
     let text = match &step.kind {
         StepKind::Goal { .. } => "the task's goal".to_owned(),
-        _ if is_homework(script) => step.kind_name().to_owned(),
+        _ if script.is_homework() => step.kind_name().to_owned(),
         StepKind::Ask(question) => {
             format!(
                 "ask {} (answer {}: {})",

@@ -194,7 +194,7 @@ pub const TABLE: &[KeyBinding] = &[
     Lesson
         .new_binding(&[C(' '), C('.')], "next", Send(next_step))
         .continuing_lesson()
-        .help("continue the lesson"),
+        .help("continue the lesson; in a class, also past a question, a task or the lesson's end"),
     Lesson
         .new_binding(
             DIGITS,
@@ -244,10 +244,10 @@ pub const TABLE: &[KeyBinding] = &[
         .help("the next node, entry or line"),
     Navigation
         .new_binding(&[Key::PageUp], "page up", Navigate(|m, v| scroll_by_page(m, v, -1)))
-        .help("page up; during a lesson, scrolls the lesson's text"),
+        .help("page up; during a lesson, scrolls the lesson's text; in a class, then goes back"),
     Navigation
         .new_binding(&[Key::PageDown], "page down", Navigate(|m, v| scroll_by_page(m, v, 1)))
-        .help("page down; during a lesson, scrolls the lesson's text"),
+        .help("page down; during a lesson, scrolls the lesson's text; in a class, then continues"),
     Navigation
         .new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000)))
         .help("the first one"),

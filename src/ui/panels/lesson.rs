@@ -38,6 +38,8 @@ const MAX_TEXT_WIDTH: u16 = 110;
 
 /// An error takes at most so many lines from the text.
 const ERROR_LINES_MAX: usize = 3;
+/// The same for an error that the text is about.
+const REFUSAL_LINES_MAX: usize = 4;
 
 /// The lines of a finished lesson's result.
 const RESULT_LINES: usize = 2;
@@ -68,7 +70,7 @@ impl LessonPage {
         };
         let width = usize::from(inner.width);
         let mut lines = mistake::text_lines(script, model, width, &view.theme)
-            .unwrap_or_else(|| narration_lines(script, model, width, &view.theme));
+            .unwrap_or_else(|| narration_lines(script, model, width, view));
         let (mut foot, shortfall) = footer_lines(script, model, inner, &lines, view);
 
         // In the past, the last line of a finished lesson loses its keys: they apply to the present.
@@ -124,7 +126,12 @@ impl LessonPage {
     }
 }
 
-fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn narration_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+    let theme = &view.theme;
+    if let Some(previous) = view.text_before_explanation(script) {
+        return markdown::render(&text::step_markdown(script, &previous.kind), width, theme);
+    }
+
     let mut lines = markdown::render(&text::current_narration(script), width, theme);
 
     // The first line of an answer says whether the learner's was right.
@@ -412,11 +419,18 @@ fn footer_lines(
     }
 
     if let Some(audience) = &view.audience
+        && view.text_before_explanation(script).is_none()
         && let Some(votes) = audience.describe_votes(script, false)
     {
         lines.extend(prose::wrap(&votes, theme.info, width));
     }
     let sql_position = lines.len();
+
+    if let Some(refusal) = script.refusals_before_shown_text().last() {
+        let mut error = prose::wrap(&prose::collapse_whitespace(refusal), theme.warn, width);
+        prose::truncate_lines(&mut error, REFUSAL_LINES_MAX, width);
+        lines.extend(error);
+    }
 
     // The last check is shown only if it failed. It gets more lines if the lesson stopped for it, because the text
     // above no longer applies then.
@@ -534,7 +548,9 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         ("✖", theme.badge_bad)
     };
 
-    let mut parts = if script.interactive {
+    // A presenter who has left the questions to the class has no score.
+    let has_learner = script.interactive && !(view.is_presenting(script) && script.answers.is_empty());
+    let mut parts = if has_learner {
         LearnerReport::from_script(script, Stamp(0)).summary_parts("you")
     } else {
         Vec::new()
@@ -545,6 +561,8 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
 
     let next = if view.class.is_none() && view.next_lesson == NextLesson::AnotherCause {
         "N another cause  "
+    } else if view.is_presenting(script) && view.next_lesson_name(script).is_ok() {
+        "Space next lesson  "
     } else if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
         "N first drill  "
     } else if view.next_lesson_name(script).is_ok() {

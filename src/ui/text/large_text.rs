@@ -30,7 +30,8 @@ const QUARTERS: [&str; 16] = [
 fn headline_sentence(lab: &Lab, view: &View) -> (String, Style) {
     let model = lab.group_at(view.group);
     let script = model.shared.script.as_ref().filter(|script| !script.is_over());
-    let (text, style) = match script.and_then(Script::displayed_text_step) {
+    let step = script.and_then(|script| view.text_before_explanation(script).or(script.displayed_text_step()));
+    let (text, style) = match step {
         Some(step) if model.shared.engine_down.is_none() => lesson_sentence(model, step, view),
         _ => situation_sentence(lab, view),
     };

@@ -65,6 +65,7 @@ impl Window for ShareWindow {
             Key::Tab => self.shows_list = !self.shows_list,
             Key::Char('o') => return WindowOutcome::Close(Some(Intent::Share("off".to_owned()))),
             Key::Enter | Key::Char(' ' | 'U') => return WindowOutcome::Close(None),
+            Key::PageDown if !self.shows_list => return WindowOutcome::Close(None),
             _ => scroll_from_top(&mut self.scroll, key),
         }
         WindowOutcome::Stay(None)

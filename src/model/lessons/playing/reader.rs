@@ -103,6 +103,7 @@ impl LessonRunner<'_> {
             Playback::Answer(choice) => self.answer_question(choice),
             Playback::Hint => self.show_next_hint(),
             Playback::Test => self.request_test(),
+            Playback::Pass => self.pass_question_or_task(),
             Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
@@ -181,6 +182,20 @@ impl LessonRunner<'_> {
         let detail = format!("answered: {answer}");
         script.record_answer(choice);
         self.finish_step(true, detail);
+    }
+
+    fn pass_question_or_task(&mut self) {
+        let script = self.script_mut();
+        if !script.can_pass() {
+            return;
+        }
+
+        if script.is_awaiting_answer() {
+            script.record_given_away();
+            self.finish_step(true, "not answered".to_owned());
+        } else {
+            self.show_solution();
+        }
     }
 
     fn show_next_hint(&mut self) {

@@ -49,6 +49,11 @@ impl Bookmark {
 }
 
 impl Script {
+    /// Whether it is a student's copy, or will be handed in.
+    pub fn is_homework(&self) -> bool {
+        self.is_student_copy || self.hand_in.is_some()
+    }
+
     /// Whose homework this is; None in self-study.
     pub fn student(&self) -> Option<&str> {
         self.hand_in.as_ref().map(|hand_in| hand_in.name.as_str())

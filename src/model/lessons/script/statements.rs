@@ -5,7 +5,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, Sql};
-use crate::lessons::script::{Script, StepKind};
+use crate::lessons::script::{Script, Step, StepKind};
 use crate::{NodeName, OpId};
 
 /// SQL that a step has run.
@@ -62,6 +62,36 @@ impl Script {
             let (line, _) = quoted.rsplit_once('"')?;
             Some((condition.node()?, line))
         })
+    }
+
+    /// The results of the commands that were meant to fail for the text on the screen. Each ends with the error.
+    pub fn refusals_before_shown_text(&self) -> impl Iterator<Item = &str> {
+        self.steps_behind_shown_text().filter_map(|at| {
+            let step = &self.steps[at];
+            let result = self.results.get(at)?;
+            // A statement is shown with its error anyway.
+            (result.ok && step.refused.is_some() && !step.has_own_sql()).then_some(result.detail.as_str())
+        })
+    }
+
+    /// Whether the text on the screen explains an output that has appeared since the text before it.
+    pub fn explains_new_output(&self) -> bool {
+        let Some(text) = self.displayed_text_index() else {
+            return false;
+        };
+        if !matches!(self.steps[text].kind, StepKind::Observe(_) | StepKind::Reveal(_)) {
+            return false;
+        }
+        let Some(previous) = self.steps[..text].iter().rposition(Step::is_text) else {
+            return false;
+        };
+
+        let mut typed = self.shown_transcript().iter();
+        let has_output = typed.any(|entry| entry.step > previous && !entry.output.trim().is_empty())
+            || !self.statements_before_shown_text().is_empty()
+            || self.log_lines_before_shown_text().next().is_some()
+            || self.refusals_before_shown_text().next().is_some();
+        has_output && previous + 1 < text
     }
 
     /// The steps whose results the text on the screen may show. An observation right after an answer shares its steps.

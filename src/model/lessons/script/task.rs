@@ -68,6 +68,12 @@ impl Script {
             && self.current_step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
+    /// Whether a presenter can continue without answering the open question, or without solving the open task.
+    pub fn can_pass(&self) -> bool {
+        let can_solve = !self.showing_solution && !self.is_testing_repair() && self.first_solution_step().is_some();
+        !self.is_homework() && (self.is_awaiting_answer() || can_solve)
+    }
+
     /// Whether the learner can give up the open task: it has no further hint, and no solution to show.
     pub fn can_give_up(&self) -> bool {
         let has_help = self.has_hints_left() || self.first_solution_step().is_some();

@@ -159,30 +159,36 @@ pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<In
 }
 
 pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    if let Some(why) = why_next_step_is_blocked(model) {
+    if let Some(why) = why_next_step_is_blocked(model, view) {
         return Err(why);
     }
 
     view.scroll.remove(&Panel::Lesson);
     let script = running_lesson(model)?;
+    if let Some(step) = view.presenter_step(model) {
+        return Ok(view.take_presenter_step(step, script));
+    }
+
     let has_mistake = script.shown_mistake(model.shared.now).is_some();
     let playback = if has_mistake { script.retry() } else { Playback::Next };
     Ok(Some(Intent::Play(playback)))
 }
 
-pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
+pub fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
     let Some(script) = &model.shared.script else {
         return running_lesson(model).err();
     };
 
     let is_off_course =
         script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
-    if is_off_course || script.is_learners_turn() || script.reread.is_some() {
+    if is_off_course || script.is_learners_turn() || script.reread.is_some() || view.presenter_step(model).is_some() {
         return None;
     }
 
     let why = if script.fatal_step_index().is_some() {
         "the lesson stopped because a step failed. [ rebuilds the cluster, X leaves the lesson"
+    } else if script.is_over() && view.is_presenting(script) {
+        "this was the last lesson of the class; q quits"
     } else if script.is_over() {
         "the lesson is over; X leaves it, and the lab stays"
     } else if matches!(script.progress, StepProgress::Asking(_)) {

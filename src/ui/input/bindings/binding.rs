@@ -135,7 +135,7 @@ impl KeyBinding {
             _ if self.needs_hidden_panels(model, view) => Some(PANELS_ARE_HIDDEN.to_owned()),
             KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model, &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
-            KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model),
+            KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model, view),
             KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && can_toggle_guidance => None,
             KeyHandler::Send(_) if self.group == KeyCategory::Lesson => running_lesson(model).err(),
             KeyHandler::Send(_) | KeyHandler::Navigate(_) => None,

@@ -16,7 +16,7 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     let mut keys = Vec::new();
     let mut add = |key: Key, label: &str| keys.push((key, label.to_owned()));
 
-    if why_next_step_is_blocked(model).is_none() && !view.hides_lesson(model) {
+    if why_next_step_is_blocked(model, view).is_none() && !view.hides_lesson(model) {
         let has_mistake = script.shown_mistake(model.shared.now).is_some();
         add(Key::Char(' '), if has_mistake { "try again" } else { "next" });
     }

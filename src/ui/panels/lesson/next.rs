@@ -7,6 +7,7 @@ use replab_model::cluster::command::Command;
 use replab_model::lessons::script::{Script, StepKind, StepProgress};
 use replab_model::{Model, Stamp};
 
+use crate::class::presenter::PresenterStep;
 use crate::input::bindings::binding::KeyCategory;
 use crate::input::bindings::instructions::binding_by_label;
 use crate::panels::lesson::turn;
@@ -106,6 +107,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         return prose::clipped_line(&format!("{spin} the lab is preparing the task"), theme.info, width);
     }
 
+    let can_pass = view.presenter_step(model) == Some(PresenterStep::Pass) && view.focused_shell().is_none();
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
@@ -115,7 +117,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             } else {
                 " answers"
             };
-            return prompt_line(&format!("1 to {}", question.choices.len()), text, "", theme);
+            let other_keys = if can_pass { "   Space ends the vote" } else { "" };
+            return prompt_line(&format!("1 to {}", question.choices.len()), text, other_keys, theme);
+        }
+        (Some(_), StepProgress::Reading(_)) if view.text_before_explanation(script).is_some() => {
+            return prompt_line("Space", " continues with the explanation", "", theme);
         }
         (Some(_), StepProgress::Reading(_)) if script.interactive => {
             // In a shell the other keys would be typed.
@@ -148,6 +154,9 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             format!("pausing  {} of {}", age(since), metrics::format_duration_setting(*ms))
         }
         _ if script.is_testing_repair() => "the test may freeze or restart servers for a moment".to_owned(),
+        (Some(StepKind::Goal { .. }), _) if can_pass => {
+            return prompt_line("Your turn", " $ for a shell, H for a hint", "   Space solves it", theme);
+        }
         (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
             return open_goal_line(script, width, theme);
         }

@@ -65,7 +65,7 @@ pub(super) fn as_hint(hint: &str) -> String {
     format!("*Hint:* {hint}")
 }
 
-fn step_markdown(script: &Script, kind: &StepKind) -> String {
+pub(super) fn step_markdown(script: &Script, kind: &StepKind) -> String {
     match kind {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),

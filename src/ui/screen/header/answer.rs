@@ -89,6 +89,10 @@ fn first_entry_for_text(script: &Script) -> Option<usize> {
 fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a JournalEntry> {
     let is_current = |entry: &&JournalEntry| model.shared.script.is_some() || is_recent(entry, model);
     for entry in entries_to_show(model).take_while(is_current) {
+        // The lesson has allowed for this failure, and the command's own error has an entry too.
+        if matches!(entry.kind, EntryKind::Skipped(_)) {
+            continue;
+        }
         if !is_drawn(entry, situation, model) {
             return Some(entry);
         }

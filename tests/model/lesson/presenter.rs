@@ -1,0 +1,144 @@
+//! A class runs from one button, and self-study and homework don't.
+
+use replab_ui::View;
+use replab_ui::class::Schedule;
+use replab_ui::class::agenda::Agenda;
+use replab_ui::input::keys::{Intent, Key, QuitMode};
+
+use super::*;
+use crate::screens::{picture, press, view};
+
+const QUESTION: &str = r#"step = [
+    { say = "Opening" },
+    { ask = "How many?", choices = ["Few", "Many"], answer = 2, why = "Explanation" },
+    { sql = "SELECT 4711", on = "p" },
+]"#;
+const TASK: &str = r#"step = [
+    { task = "Freeze s1", goal = "state(s1) = frozen", hint = "Try" },
+    { solution = 1, do = "freeze s1" },
+]"#;
+
+struct Class {
+    lab: Lab,
+    view: View,
+}
+
+impl Class {
+    fn new(steps: &str) -> Self {
+        let lessons = [("one".to_owned(), 5), ("two".to_owned(), 5)];
+        let class = Schedule::for_lessons(&lessons, None).into_iter().next();
+        Self {
+            lab: Lab::live(steps, true),
+            view: View { class, ..view() },
+        }
+    }
+
+    fn screen(&mut self) -> String {
+        self.view.sync_with_lesson(&self.lab.model);
+        picture(&self.lab.model, &self.view, (80, 24))
+    }
+
+    fn press(&mut self, key: Key) -> Vec<Intent> {
+        self.screen();
+        let intents = press(&mut self.view, &self.lab.model, key);
+        if let [Intent::Play(playback)] = intents[..] {
+            self.lab.key(playback);
+        }
+        intents
+    }
+}
+
+#[test]
+fn one_button_leads_through_the_vote_the_output_and_the_answer_to_the_next_lesson() {
+    for button in [Key::Char(' '), Key::PageDown] {
+        let mut class = Class::new(QUESTION);
+        class.press(button);
+        assert!(class.lab.script().is_awaiting_answer());
+
+        class.press(button);
+        class.lab.answer(rows(&["815"]));
+        let output = class.screen();
+        assert!(output.contains("815") && output.contains("How many?"), "{output}");
+        assert!(!output.contains("Explanation") && !output.contains("Many"), "{output}");
+
+        class.press(button);
+        let answer = class.screen();
+        assert!(answer.contains("815") && answer.contains("Explanation"), "{answer}");
+
+        class.press(button);
+        assert!(class.lab.script().is_over() && class.lab.script().answers.is_empty());
+        assert_eq!(class.press(button), [Intent::Quit(QuitMode::Next("two".to_owned()))]);
+    }
+}
+
+#[test]
+fn a_question_that_has_not_been_drawn_is_not_passed() {
+    let mut class = Class::new(QUESTION);
+    class.press(Key::PageDown);
+    assert_eq!(press(&mut class.view, &class.lab.model, Key::PageDown), []);
+}
+
+#[test]
+fn the_button_lets_the_lab_solve_a_task() {
+    let mut class = Class::new(TASK);
+    class.press(Key::Char(' '));
+    assert!(class.lab.script().showing_solution);
+    assert_eq!(class.lab.actions.len(), 1);
+}
+
+#[test]
+fn a_long_text_scrolls_before_the_lesson_moves() {
+    let long = "A line.\\n\\n".repeat(15);
+    let mut class = Class::new(&format!(
+        r#"step = [{{ say = "One" }}, {{ say = "{long}" }}, {{ say = "Three" }}]"#
+    ));
+    class.press(Key::PageDown);
+    let top = class.screen();
+    assert_eq!(class.press(Key::PageDown), []);
+    assert_ne!(class.screen(), top);
+    assert_eq!(class.press(Key::PageUp), []);
+
+    for (key, text) in [(Key::PageUp, 0), (Key::PageDown, 1), (Key::PageDown, 2)] {
+        assert!((0..10).any(|_| !class.press(key).is_empty()));
+        assert_eq!(class.lab.script().displayed_text_index(), Some(text));
+    }
+}
+
+#[test]
+fn self_study_and_homework_need_their_answers_and_solutions() {
+    for steps in [QUESTION, TASK] {
+        let mut self_study = Class::new(steps);
+        self_study.view.class = None;
+        let mut homework = Class::new(steps);
+        homework.lab.model.shared.script.as_mut().unwrap().is_student_copy = true;
+
+        for learner in [&mut self_study, &mut homework] {
+            assert_eq!(learner.press(Key::PageDown), []);
+            learner.press(Key::Char(' '));
+            assert_eq!(learner.press(Key::Char(' ')), []);
+        }
+        let at = homework.lab.script().at;
+        homework.lab.key(Playback::Pass);
+        assert_eq!(homework.lab.script().at, at);
+    }
+}
+
+#[test]
+fn arrow_keys_still_select_nodes() {
+    let mut class = Class::new(QUESTION);
+    assert_eq!(class.press(Key::Right), []);
+    assert_eq!(class.view.node, Some(name("s1")));
+}
+
+#[test]
+fn the_agenda_comes_before_the_first_text() {
+    let mut class = Class::new(QUESTION);
+    class.view.agenda = Some(Agenda {
+        title: "Replication".to_owned(),
+        lessons: vec![(0, "First steps".to_owned()), (12, "Failover".to_owned())],
+    });
+    insta::assert_snapshot!("agenda_80x24", class.screen());
+
+    assert_eq!(class.press(Key::PageDown), []);
+    assert!(class.screen().contains("Opening"));
+}
