@@ -691,6 +691,9 @@ fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str 
     lab.model.first_group().verification.as_ref().unwrap().verdict.word()
 }
 
+/// How long a user's failover waits for a standby that answers samples, but not its poll.
+const SLOW_STANDBY_GRACE_MS: u64 = 5_000;
+
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {

@@ -171,6 +171,11 @@ impl Rules {
         self >= Self::V6
     }
 
+    /// Whether a user's failover polls again if a healthy standby was too slow to answer. Before, it failed at once.
+    pub(crate) fn polls_slow_standbys_again(self) -> bool {
+        self >= Self::V6
+    }
+
     /// Whether a turn stays open if the cluster reaches its target state by itself. Before, that ended the turn, and its
     /// command was a deviation from then on.
     pub(crate) fn waits_for_slow_readers(self) -> bool {

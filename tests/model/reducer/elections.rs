@@ -7,13 +7,14 @@ use replab_model::cluster::failover::handover::HandoverKind;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
+use replab_model::cluster::rules::Rules;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Lsn, NodeName, Stamp};
 
 use super::slots::slot;
-use super::{BOTH, actions, answer, asked_both, dies, primary, refuses, watched};
+use super::{BOTH, SLOW_STANDBY_GRACE_MS, actions, answer, asked_both, dies, primary, refuses, watched};
 use crate::support::journal::{HasJournal as _, accepted, failure_of, refusal_of};
-use crate::support::simulated::{Lab, journals, name};
+use crate::support::simulated::{Lab, journals, name, standby};
 
 /// The node fenced by the only action, a poll of the standbys.
 fn fenced(effects: &[Effect]) -> Option<NodeName> {
@@ -282,10 +283,11 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.has(failure_of("failover"), Tone::Bad) && lab.model.shared.ops.is_empty());
 
-    // By hand it isn't waited for; with a loss allowed it continues, and the guarantee doesn't cover what is lost.
+    // By hand it is only waited for briefly; with a loss allowed it continues, and the guarantee doesn't cover what is lost.
     lab.command("kill p");
     lab.done(id + 1, Ok(OpOutput::Plain));
     lab.command("failover");
+    lab.wait_ms(SLOW_STANDBY_GRACE_MS);
     lab.done(id + 2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.has(failure_of("failover"), Tone::Bad));
     lab.command("failover allow-loss");
@@ -294,6 +296,29 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     lab.msg(Msg::Reached(OpId(id + 3), Milestone::Open(name("s2"))));
     assert!(lab.model.first_group().unsafe_election.is_some());
     assert_snapshot!(journals());
+}
+
+#[test]
+fn a_users_failover_asks_a_slow_standby_again_for_some_seconds() {
+    for (rules, is_asked_again) in [(Rules::V5, false), (Rules::default(), true)] {
+        let mut lab = Lab::with(None);
+        lab.model.shared.rules = rules;
+        lab.observe_both("ANY 1 (s1, s2)");
+        lab.observe("s1", standby(100));
+        lab.command_ok("kill p");
+        lab.command("failover");
+        let id = lab.model.shared.next_op - 1;
+
+        let effects = asked_s2(&mut lab, id);
+        let polls = matches!(actions(&effects)[..], [Action::PollStandbys { .. }]);
+        assert_eq!(polls, is_asked_again, "{rules:?}");
+        assert_eq!(lab.has(failure_of("failover"), Tone::Bad), !is_asked_again);
+
+        lab.wait_ms(SLOW_STANDBY_GRACE_MS);
+        lab.observe("s1", standby(100));
+        asked_s2(&mut lab, id);
+        assert!(lab.has(failure_of("failover"), Tone::Bad), "{rules:?}");
+    }
 }
 
 /// An automatic failover under ANY 1 whose election waits for s1; its operation.
@@ -362,10 +387,12 @@ fn rejected_manual_failover_fences_nothing() {
     lab.command("freeze p");
     lab.done(1, Ok(OpOutput::Plain));
     assert_eq!(fenced(&lab.command("failover")), None);
+    lab.wait_ms(SLOW_STANDBY_GRACE_MS);
     assert!(actions(&asked_s2(&mut lab, 2)).is_empty());
     assert!(lab.has(failure_of("failover"), Tone::Bad));
     assert_eq!(fenced(&lab.command("failover")), None);
     assert_eq!(fenced(&asked_both(&mut lab, 3, 90)), Some(name("p")));
+    lab.wait_ms(SLOW_STANDBY_GRACE_MS);
     asked_s2(&mut lab, 3);
     assert!(lab.has(failure_of("failover"), Tone::Bad));
     assert_snapshot!(journals());

@@ -84,6 +84,7 @@ fn an_election_needs_no_answer_of_the_primary_that_is_gone() {
     );
     assert_eq!(lab.model.first_group().handovers[0].loss_risk, None);
     let mut lab = dead();
+    lab.wait_ms(super::SLOW_STANDBY_GRACE_MS);
     lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.has(failure_of("failover"), Tone::Bad));
     assert_snapshot!(journals());

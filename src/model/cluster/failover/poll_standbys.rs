@@ -18,6 +18,8 @@ use crate::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 const POLL_INTERVAL_MS: u64 = 250;
 /// An election waits this long for a primary that was started meanwhile: crash recovery takes a second or two.
 const STARTUP_GRACE_MS: u64 = 10_000;
+/// A user's failover keeps polling for this long while a standby that it needs is only slow.
+const SLOW_STANDBY_GRACE_MS: u64 = 5_000;
 /// An automatic failover that failed isn't tried again before this.
 const RETRY_DELAY_MS: u64 = 5_000;
 
@@ -222,6 +224,18 @@ fn may_old_primary_be_starting(model: Model) -> bool {
     waiting.is_some_and(|h| was_primary_revived(model, h)) && model.primary_node().is_some_and(in_time)
 }
 
+/// Whether a standby has missed the poll although it answers the lab's samples, as happens on a busy machine.
+fn may_standby_be_slow(model: Model, standbys: &[NodeName], answers: &[PollAnswer]) -> bool {
+    let is_recent = |h: &Handover| model.shared.now.ms_since(h.detected_or_started_at()) < SLOW_STANDBY_GRACE_MS;
+    let is_slow = |name: &NodeName| {
+        let has_answered = answers.iter().any(|answer| answer.node == *name);
+        !has_answered && model.node(name).is_some_and(Node::is_responding)
+    };
+    model.shared.rules.polls_slow_standbys_again()
+        && model.handovers.last().is_some_and(is_recent)
+        && standbys.iter().any(is_slow)
+}
+
 /// Whether the old primary answers as a primary again, and the reason for the failover is over.
 fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
     let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else {
@@ -353,6 +367,9 @@ pub fn on_poll_result(
                 whom,
                 hint,
             );
+            Ok(poll_again(model, id))
+        }
+        ElectionResult::Wait { .. } if may_standby_be_slow(model.view(), &standbys, received) => {
             Ok(poll_again(model, id))
         }
         ElectionResult::Wait {
