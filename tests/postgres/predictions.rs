@@ -393,7 +393,7 @@ async fn verify_does_not_vouch_for_commits_that_it_cannot_count() {
     let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
         return;
     };
-    set_up(&mut harness, "p", ["standbys", "first", "local", "cut", "sql"]).await;
+    set_up(&mut harness, "p", ["standbys", "first", "on", "cut", "lab"]).await;
     write_own_rows(&mut harness, "p", "local", "sql").await;
     let successor = fail_over(&mut harness).await;
     harness.command("verify").await;
