@@ -11,7 +11,7 @@ use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
-use replab_ui::{View, render_and_report};
+use replab_ui::{Panel, View, render_and_report};
 
 use crate::read_along::{check_lessons, read_along};
 use crate::screens::{picture, text, view};
@@ -231,4 +231,22 @@ fn the_first_stage_ends_each_lesson_on_its_summary_and_announces_its_own_end() {
         ..view()
     };
     assert!(picture(&crate::support::models::lesson_over(), &view, SMALL).contains(&stage.title));
+}
+
+#[test]
+fn the_layout_holds_still_while_the_lab_types() {
+    let stops = read_along("02-by-hand");
+    for size in SIZES {
+        let position_of_transcript = |(_, lab): &(usize, Lab)| {
+            let screen = picture(lab, &view(), size);
+            let (before, _) = screen.split_once(Panel::Transcript.title())?;
+            Some((before.lines().count(), before.lines().last()?.chars().count()))
+        };
+        let mut positions: Vec<_> = stops.iter().map(position_of_transcript).collect();
+        positions.dedup();
+
+        // It only gives way to the waiting commits.
+        let is_steady = matches!(positions[..], [None, Some(first), None, Some(second)] if first == second);
+        assert!(is_steady, "{size:?}: {positions:?}");
+    }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::messages::Playback;
+use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::StepKind;
-use replab_model::{Lab, Stamp};
+use replab_model::{Lab, Stamp, update};
 use replab_scenario::SHIPPED;
 use replab_ui::{Panel, View};
 
-use crate::read_along::check_lessons;
+use crate::read_along::{check_lessons, read_along};
 use crate::screens::{picture, view};
 
 /// Words that carry no answer by themselves.
@@ -134,4 +134,29 @@ fn the_journal_hides_what_was_done_for_a_question() {
     assert_eq!(shown(&lab), [true, false]);
     lab.key(Playback::Answer(1));
     assert_eq!(shown(&lab), [true, true]);
+}
+
+/// The recording's lab gets some more seconds at each text, as a reader's does, so that its findings have time to count.
+#[test]
+fn the_header_has_no_diagnosis_before_the_last_answer() {
+    let header = |lab: &Lab| picture(lab, &view(), (200, 50)).lines().take(3).collect::<String>();
+    let mut seen_without_questions = BTreeSet::new();
+    for (at, mut lab) in read_along("02-by-hand") {
+        let later = Stamp(lab.shared.now.0 + 3_000_000);
+        update(&mut lab, later, Msg::Tick);
+        let mut without_questions = lab.clone();
+        let steps = &mut without_questions.shared.script.as_mut().unwrap().steps;
+        let Some(next_question) = steps[at + 1..].iter().position(|step| step.kind_name() == "ask") else {
+            break;
+        };
+        steps.truncate(at + 1 + next_question);
+
+        for diagnosis in ["initdb", "would wait", "BLOCKED"] {
+            assert!(!header(&lab).contains(diagnosis), "{}", header(&lab));
+            if header(&without_questions).contains(diagnosis) {
+                seen_without_questions.insert(diagnosis);
+            }
+        }
+    }
+    assert_eq!(seen_without_questions, ["initdb", "would wait"].into());
 }
