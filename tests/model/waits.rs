@@ -9,12 +9,13 @@ use insta::assert_snapshot;
 use replab_model::Lsn;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow, WaitingCommit};
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::loss_estimate::LossEstimate;
 
 use crate::support::journal::{HasJournal as _, accepted, finding, result_of};
-use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
+use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby, waiting};
 
 impl Lab {
     /// A primary and this many caught-up streaming standbys; the heartbeat has run for a while.
@@ -610,4 +611,33 @@ fn a_crash_is_expected_only_where_a_command_ends_that_node() {
     ] {
         assert_eq!(crash(command, node), text, "{command}: {node}");
     }
+}
+
+#[test]
+fn a_cancelled_wait_is_at_risk_even_if_a_sample_arrives_before_the_result() {
+    const RULE: &str = "FIRST 1 (s1)";
+    let primary = |waiting| Sample {
+        wal: Lsn(50_100),
+        waiting,
+        senders: vec![sender("s1", "sync", 100, 1)],
+        ..primary_with_rule(RULE)
+    };
+    let foreign_commit = WaitingCommit {
+        application: "psql".to_owned(),
+        ..waiting(1, 900)
+    };
+
+    let mut lab = Lab::live(1);
+    lab.observe_all(RULE, &[]);
+    lab.observe("p", primary(vec![foreign_commit]));
+    lab.command("cancel");
+    lab.observe("p", primary(Vec::new()));
+    lab.complete_last(OpOutput::Sessions(1));
+    lab.observe("p", primary(Vec::new()));
+
+    let model = lab.model.first_group();
+    assert_eq!(
+        model.estimate_loss(&model.takeover().unwrap()),
+        LossEstimate::Wal(50_000)
+    );
 }

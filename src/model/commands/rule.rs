@@ -39,6 +39,10 @@ impl CommandHandler for RuleCommand {
             model.sampled_rule = None;
             warn_of_unknown_standbys(model, rule);
         }
+        // A sample may show that the wait has ended before the command's result arrives.
+        if *self == Self::Cancel && is_other_session_waiting(model.view()) {
+            model.shared.record_other_writer();
+        }
         Vec::new()
     }
 
@@ -91,9 +95,13 @@ impl CommandHandler for RuleCommand {
 /// Whether `cancel` may have released a commit on the primary that isn't in the ledger.
 fn may_have_released_other_sessions(model: Model, outcome: &OpOutput) -> bool {
     let has_released = matches!(outcome, OpOutput::Sessions(1..));
-    let waiting = model.commits_awaiting_standby();
-    let has_others = waiting.iter().any(|commit| commit.writer_client().is_none()) || model.may_have_other_writers();
+    let has_others = is_other_session_waiting(model) || model.may_have_other_writers();
     has_released && has_others && model.write_target_name() == model.primary.as_ref()
+}
+
+fn is_other_session_waiting(model: Model) -> bool {
+    let waiting = model.commits_awaiting_standby();
+    waiting.iter().any(|commit| commit.writer_client().is_none())
 }
 
 /// Warns of each name in the rule that is no standby's. PostgreSQL accepts such names, and says nothing.
