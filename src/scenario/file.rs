@@ -264,7 +264,7 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
     topology
 }
 
-fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
+pub(crate) fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
     let mut plan = WriterPlan::default();
     let Some(writer) = file.table("writer") else {
         return plan;

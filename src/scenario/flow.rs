@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use commit_setup::CommitSetup;
 use dry_run::DryRun;
 use replab_model::NodeName;
 use replab_model::cluster::command::{Command, Sql, closest_spelling};
@@ -22,6 +23,7 @@ use crate::steps;
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
 
+mod commit_setup;
 mod dry_run;
 mod likely_failures;
 mod refusal;
@@ -35,6 +37,8 @@ pub struct LessonHeader<'a> {
     /// The synchronous rule in `[settings]`.
     rule: Option<SpannedText>,
     extra_standby_names: Vec<String>,
+    /// How many clients write.
+    clients: u32,
 }
 
 impl<'a> LessonHeader<'a> {
@@ -53,6 +57,7 @@ impl<'a> LessonHeader<'a> {
                 .into_iter()
                 .map(|name| name.text)
                 .collect(),
+            clients: crate::file::read_writer_plan(file).clients,
         }
     }
 }
@@ -70,8 +75,9 @@ struct FlowChecker<'r, 'a> {
     closed: BTreeSet<NodeName>,
     /// False once a step couldn't be played because of an error.
     knows_state: bool,
-    /// Whether a step so far may have run `verify`.
+    /// Whether `verify` may have run since the primary last changed.
     has_verified: bool,
+    commit_setup: CommitSetup,
     /// Unknown names that aren't reported: an unreadable step may have created them, or they already have an error.
     excused_names: BTreeSet<String>,
 }
@@ -88,6 +94,7 @@ pub fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut
         closed: BTreeSet::new(),
         knows_state: header.is_complete,
         has_verified: false,
+        commit_setup: CommitSetup::at_start(header),
         excused_names: BTreeSet::new(),
     };
     for spanned in steps.iter_mut() {
@@ -278,12 +285,15 @@ impl FlowChecker<'_, '_> {
     }
 
     fn warn_of_likely_failure(&mut self, spanned: &SpannedStep) {
+        self.commit_setup.apply(&spanned.step);
         if self.knows_state
-            && let Some(why) = likely_failures::explain(&spanned.step, &self.run, self.has_verified)
+            && let Some(why) = likely_failures::explain(&spanned.step, &self.run, &self.commit_setup, self.has_verified)
         {
             self.reader.warning(spanned.span.clone(), why);
+            // Later steps may fail for the same reason.
+            self.commit_setup = CommitSetup::default();
         }
-        self.has_verified |= likely_failures::may_verify(&spanned.step);
+        self.has_verified = likely_failures::has_verified_after(&spanned.step, self.has_verified);
     }
 
     /// Checks a goal's queries and test, what it forbids, the target state of a "Your turn", and their feedback.
@@ -489,6 +499,11 @@ impl FlowChecker<'_, '_> {
                 span.clone(),
                 format!("refused unless the learner acts while the lesson waits: {why}"),
             );
+        } else if self.knows_state
+            && !may_fail
+            && let Some(why) = likely_failures::explain_command(command, &self.run)
+        {
+            self.reader.warning(span.clone(), why);
         }
 
         if *command == Command::HEAL && self.knows_state && self.run.is_fault_free() {

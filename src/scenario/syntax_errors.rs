@@ -37,10 +37,10 @@ pub(crate) fn explain(text: &str, error: &Span, root: &TableSchema) -> Option<(S
         return Some((line_span, COMMENT_RULE.to_owned()));
     }
 
-    let Some((key, value)) = split_field(line) else {
-        return Some((line_span, explain_malformed_line(line)));
-    };
     let heading = before.lines().rfind(|line| is_heading(line));
+    let Some((key, value)) = split_field(line) else {
+        return Some((line_span, explain_malformed_line(line, heading, root)));
+    };
     // A well-formed name can only be wrong because it is repeated.
     if !text[start..error_at].contains('=') && text.get(error.clone()) == Some(key) {
         return Some((error.clone(), explain_repeated_field(key, heading)));
@@ -155,17 +155,23 @@ fn explain_heading(before: &str, line: &str, root: &TableSchema) -> Option<(Span
     (!is_repeatable).then_some((before.len()..start, message))
 }
 
-fn explain_malformed_line(line: &str) -> String {
+fn explain_malformed_line(line: &str, heading: Option<&str>, root: &TableSchema) -> String {
     let line = line.trim();
-    let with_underscore = line.replacen(' ', "_", 1);
-    if let Some((key, _)) = split_field(&with_underscore) {
-        return format!("a field's name can't contain a space; did you mean `{key}`?");
-    }
-
     let with_equals_sign = line.replacen(':', "=", 1);
     if let Some((key, _)) = split_field(&with_equals_sign) {
         return format!("write = instead of the colon after `{key}`");
     }
+
+    let is_field = |key: &str| kind_of_field(key, heading, root).is_some();
+    let with_underscore = line.replacen(' ', "_", 1);
+    if let Some((key, _)) = split_field(&with_underscore).filter(|(key, _)| is_field(key)) {
+        return format!("a field's name can't contain a space; did you mean `{key}`?");
+    }
+    if let Some((key, value)) = line.split_once(' ').filter(|(key, _)| is_field(key)) {
+        let value = clip_chars(value.trim_matches(['"', ' ']), 60);
+        return format!("a field needs = before its value, and a text needs quotes: {key} = \"{value}\"");
+    }
+
     format!("expected `field = \"value\"` or a heading in brackets; {COMMENT_RULE}")
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use replab_model::escape_control_chars;
-use replab_model::vocabulary::text::is_terminal_control_char;
+use replab_model::vocabulary::text::{clip_chars, is_terminal_control_char};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -408,7 +408,7 @@ fn describe_value_type(value: &DeValue<'_>) -> &'static str {
 
 fn display_value(value: &DeValue<'_>) -> String {
     match (value, scalar_as_setting_text(value)) {
-        (DeValue::String(text), _) => format!("\"{text:.30}\""),
+        (DeValue::String(text), _) => format!("\"{}\"", clip_chars(text, 30)),
         (DeValue::Integer(_) | DeValue::Float(_), Some(number)) => format!("{number:.30}"),
         (DeValue::Boolean(b), _) => b.to_string(),
         (DeValue::Array(items), _) if items.is_empty() => "an empty list".to_owned(),

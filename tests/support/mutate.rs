@@ -9,6 +9,7 @@ requires = 15
 standbys = 2
 [settings]
 work_mem = "8MB"
+synchronous_standby_names = "s1"
 [writer]
 rate = "max"
 [vars]

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::journal::Actor;
 use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
+use crate::vocabulary::text::clip_chars;
 
 pub mod action;
 mod archive;
@@ -192,7 +193,7 @@ impl FromStr for Command {
 
         let Some(spec) = all_command_specs().find(|spec| spec.verb == resolve_alias(verb)) else {
             return Err(ParseCommandError::Verb {
-                verb: verb.chars().take(20).collect(),
+                verb: clip_chars(verb, 30),
                 near: suggestion::suggest_verb(verb),
             });
         };

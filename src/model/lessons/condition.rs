@@ -75,13 +75,21 @@ pub struct ConditionError(String);
 impl Condition {
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
     pub fn holds_with_value(&self, model: Model) -> (bool, QuantityValue) {
-        let actual = self.metric.current_value(model);
+        self.evaluate(self.metric.current_value(model))
+    }
+
+    fn evaluate(&self, actual: QuantityValue) -> (bool, QuantityValue) {
         if self.cmp.is_substring_match()
             && let QuantityValue::Text(part) = &self.value
         {
             return words::match_substring(actual, self.cmp == Comparison::Contains, part);
         }
         (comparison_holds(&actual, self.cmp, &self.value), actual)
+    }
+
+    /// Whether it would hold if its quantity had this value.
+    pub fn accepts(&self, value: &QuantityValue) -> bool {
+        self.evaluate(value.clone()).0
     }
 
     /// A text that is the same however the condition was spaced, and whichever unit it was written in.

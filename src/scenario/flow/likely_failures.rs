@@ -1,16 +1,17 @@
 //! Steps that are valid, but will fail unless the learner does something that the lesson doesn't mention.
 
-use replab_model::cluster::command::Command;
+use replab_model::cluster::command::{Command, PrimaryEffect};
 use replab_model::cluster::nodes::sample::Role;
 use replab_model::lessons::condition::Condition;
 use replab_model::lessons::script::{Step, StepKind};
 
+use super::commit_setup::CommitSetup;
 use super::dry_run::DryRun;
 
 const WRITING_KEYWORDS: [&str; 6] = ["insert", "update", "delete", "create", "drop", "truncate"];
 
-/// `run` has the cluster's state at the step, and `has_verified` says whether an earlier step may have run `verify`.
-pub(super) fn explain(step: &Step, run: &DryRun, has_verified: bool) -> Option<String> {
+/// `run` and `setup` have the cluster's state at the step, and `has_verified` is the result of [`has_verified_after`].
+pub(super) fn explain(step: &Step, run: &DryRun, setup: &CommitSetup, has_verified: bool) -> Option<String> {
     let needs_verify = |condition: &Condition| condition.metric().reading_command() == Some("verify");
     if let StepKind::Expect { condition, .. } = &step.kind
         && needs_verify(condition)
@@ -18,20 +19,42 @@ pub(super) fn explain(step: &Step, run: &DryRun, has_verified: bool) -> Option<S
     {
         let name = condition.quantity_name();
         return Some(format!(
-            "`{name}` is unknown until the rows have been counted: add a step with do = \"verify\" before this one"
+            "`{name}` needs a count of the present primary's rows: add a step with do = \"verify\" before this one"
         ));
     }
 
     let mut conditions = step.conditions().iter().chain(&step.holds);
     conditions
-        .find_map(explain_rule)
+        .find_map(|condition| explain_rule(condition).or_else(|| setup.explain(condition)))
         .or_else(|| explain_statement(step, run))
 }
 
-/// A learner or a task's test may run it too.
-pub(super) fn may_verify(step: &Step) -> bool {
-    let is_task = matches!(step.kind, StepKind::Task(_));
-    is_task || step.commands().contains(&Command::VERIFY)
+/// Whether `verify` may have run since the primary last changed. A learner or a task's test may run it too.
+pub(super) fn has_verified_after(step: &Step, has_verified_before: bool) -> bool {
+    let mut has_verified = has_verified_before || matches!(step.kind, StepKind::Task(_));
+    for command in step.commands() {
+        if *command == Command::VERIFY {
+            has_verified = true;
+        } else if command.facts().primary_effect == PrimaryEffect::Changes {
+            has_verified = false;
+        }
+    }
+    has_verified
+}
+
+/// A learner may have promoted a standby during any wait, so the dry run admits this command.
+pub(super) fn explain_command(command: &Command, run: &DryRun) -> Option<String> {
+    let facts = command.facts();
+    let name = facts.names.first()?;
+    let group = run.lab.first_group();
+    let is_last_primary = run.knows_primary && group.primary.as_ref() == Some(name) && group.node(name)?.is_down();
+    let has_successor = group
+        .nodes
+        .iter()
+        .any(|node| node.name != *name && node.role() != Some(Role::Standby));
+    (facts.is_rejoin() && is_last_primary && !has_successor).then(|| {
+        format!("{name} is still the primary here: add a `failover` before this step, or write `start {name}`")
+    })
 }
 
 fn explain_rule(condition: &Condition) -> Option<String> {

@@ -2,8 +2,10 @@
 
 use replab_model::NodeName;
 use replab_model::cluster::command::{Command, ParseCommandError};
+use replab_model::cluster::replication::sync_rule::SyncRule;
 
 use crate::field_errors::USE_PAUSE;
+use crate::settings::is_setting_allowed;
 
 /// These commands end with SQL, a script or a value, which a correction must not change.
 const FREE_TEXT_VERBS: [&str; 6] = ["sql", "ddl", "watch", "shell", "set", "file"];
@@ -13,6 +15,9 @@ pub(super) fn explain(text: &str, error: &ParseCommandError) -> String {
     if let Some(advice) = advise_on_first_words(&words) {
         return advice;
     }
+    if let Some(command) = command_for_setting(text) {
+        return format!("a setting is not a command; did you mean `{command}`?");
+    }
     if let Some([first, second]) = split_commands(text) {
         return format!("write several commands as a list: do = [\"{first}\", \"{second}\"]");
     }
@@ -20,11 +25,26 @@ pub(super) fn explain(text: &str, error: &ParseCommandError) -> String {
         return format!("this is not a valid command; did you mean `{command}`?");
     }
 
-    if matches!(error, ParseCommandError::Verb { near: None, .. }) {
-        format!("{error}; `replab do help` lists the commands")
-    } else {
-        error.to_string()
+    match error {
+        ParseCommandError::Verb { verb, near: None } if verb.starts_with("pg_") => {
+            format!("to run a program, write `shell NODE {verb} …`; `replab do help` lists the lab's own commands")
+        }
+        ParseCommandError::Verb { near: None, .. } => format!("{error}; `replab do help` lists the commands"),
+        _ => error.to_string(),
     }
+}
+
+/// The command that does what a line of postgresql.conf would do.
+fn command_for_setting(text: &str) -> Option<Command> {
+    let (name, value) = text.split_once('=')?;
+    let value = value.trim().trim_matches('\'');
+    let command = match name.trim() {
+        "synchronous_standby_names" => format!("sync {}", SyncRule::from_setting(value)?),
+        "synchronous_commit" => format!("commit {value}"),
+        name if is_setting_allowed(name) => format!("set {name} {value}"),
+        _ => return None,
+    };
+    command.parse().ok()
 }
 
 fn advise_on_first_words(words: &[&str]) -> Option<String> {
@@ -41,21 +61,25 @@ fn advise_on_first_words(words: &[&str]) -> Option<String> {
             )
         }
         ["failover", "to", node] | ["failover", node] if is_usual_node_name(node) => {
-            "`failover` elects the standby itself; to choose one, use `promote NODE` or `switchover NODE`".to_owned()
-        }
-        [program, ..] if program.starts_with("pg_") => {
-            format!(
-                "to run a program, write `shell NODE {program:.30} …`; `replab do help` lists the lab's own commands"
-            )
+            "write just `failover`, which elects the standby with the most WAL; `promote NODE` chooses one yourself"
+                .to_owned()
         }
         _ => return None,
     })
 }
 
-/// The first two commands of `kill s1; start s1`, or of `kill s1, s2`.
+/// The first two commands of `kill s1; start s1`, `kill s1, s2` or `kill s1 s2`.
 fn split_commands(text: &str) -> Option<[Command; 2]> {
     let text = text.trim();
     let verb = text.split_whitespace().next()?;
+    if let [_, first, second] = text.split_whitespace().collect::<Vec<_>>()[..]
+        && is_usual_node_name(first)
+        && is_usual_node_name(second)
+        && let [Ok(first), Ok(second)] = [first, second].map(|node| format!("{verb} {node}").parse())
+    {
+        return Some([first, second]);
+    }
+
     ["\n", ";", "&&", " and ", " then ", ","]
         .into_iter()
         .find_map(|separator| {
@@ -99,7 +123,7 @@ fn corrected(words: &[&str]) -> Option<Command> {
 
 /// `s1 kill` is in the wrong order, but `undo kill` isn't.
 fn is_usual_node_name(word: &str) -> bool {
-    word.len() == 1 || word.ends_with(|c: char| c.is_ascii_digit())
+    !is_number(word) && (word.len() == 1 || word.ends_with(|c: char| c.is_ascii_digit()))
 }
 
 fn is_number(word: &str) -> bool {

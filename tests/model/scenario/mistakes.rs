@@ -83,6 +83,19 @@ fn a_rule_with_an_unknown_name_gets_a_warning_unless_it_is_intended() {
 }
 
 #[test]
+fn a_condition_gets_no_warning_if_something_may_have_made_it_possible() {
+    for step in [
+        "say = 'Press S.'",
+        "do = ['sync any 1 (s1)', 'write 100']",
+        "do = 'set synchronous_standby_names s1 on p'",
+        "do = 'sql p SELECT 1'",
+    ] {
+        let text = format!("{HEADER}[[step]]\n{step}\n[[step]]\nwait = 'waiting >= 5'\nwithin = '1m'");
+        assert_eq!(severities_and_lines(&text), [], "{step}");
+    }
+}
+
+#[test]
 fn a_destructive_command_is_only_suggested_for_an_obvious_typo() {
     for (word, near) in [
         ("revive", Some("start")),

@@ -1,7 +1,7 @@
 //! Explains a condition that can't be parsed, and suggests what was meant.
 
 use crate::cluster::command::{Synonyms, closest_spelling, meanings_of};
-use crate::lessons::condition::{Condition, ConditionError, QUANTITIES, metric};
+use crate::lessons::condition::{Condition, ConditionError, Metric, QUANTITIES, metric};
 use crate::vocabulary::text::joined;
 
 const QUANTITY_SYNONYMS: &Synonyms = &[
@@ -22,8 +22,13 @@ const SUGGESTIONS_MAX: usize = 4;
 
 pub(super) fn unknown_quantity(name: &str) -> ConditionError {
     // `s1.state` and `state s1` have the wrong form, rather than the wrong word.
-    if name.contains(['.', ' ', '[']) {
-        return metric::syntax_error();
+    if let Some((first, second)) = name.split_once(['.', ' ', '[']) {
+        let second = second.trim_end_matches(']');
+        let calls = [format!("{first}({second})"), format!("{second}({first})")];
+        return match calls.iter().find(|call| is_known_call(call)) {
+            Some(call) => ConditionError(format!("a quantity takes its node in parentheses: write `{call}`")),
+            None => metric::syntax_error(),
+        };
     }
 
     let similar = similar_quantities(name);
@@ -35,6 +40,12 @@ pub(super) fn unknown_quantity(name: &str) -> ConditionError {
         format!("did you mean `{}`?", joined(similar, "` or `"))
     };
     ConditionError(format!("there is no quantity `{name:.30}`; {hint}"))
+}
+
+fn is_known_call(call: &str) -> bool {
+    // The name is checked first, because parsing an unknown one would search for a suggestion again.
+    let name = call.split('(').next();
+    QUANTITIES.iter().any(|quantity| name == Some(quantity.name)) && call.parse::<Metric>().is_ok()
 }
 
 fn similar_quantities(name: &str) -> Vec<&'static str> {
