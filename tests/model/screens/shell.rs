@@ -84,6 +84,15 @@ fn resize_does_not_break_an_unfinished_escape_sequence() {
 }
 
 #[test]
+fn a_prompt_with_only_blanks_is_empty() {
+    for (typed, is_empty) in [("", true), ("   ", true), (" l", false)] {
+        let mut shell = ShellScreen::new(name("p"));
+        shell.process_output(format!("p$ {typed}").as_bytes());
+        assert_eq!(shell.is_at_empty_prompt(), is_empty, "{typed:?}");
+    }
+}
+
+#[test]
 fn standout_is_drawn_in_reverse() {
     let lab = models::loaded();
     let mut view = typing(&lab, (80, 24));

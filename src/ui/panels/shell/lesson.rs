@@ -41,7 +41,7 @@ impl ExpectedKey {
 }
 
 impl ShellScreen {
-    /// Whether the shell or psql waits for a command, and nothing of one is typed yet.
+    /// Whether the shell or psql waits for a command, and nothing but blanks has been typed yet.
     pub fn is_at_empty_prompt(&self) -> bool {
         let terminal = self.terminal();
         if self.has_unanswered_input || self.ended.is_some() || terminal.alternate_screen() || terminal.scrollback() > 0
@@ -54,7 +54,7 @@ impl ShellScreen {
         let prompt = line.trim_end();
         let is_psql = !prompt.contains(' ') && (prompt.ends_with("=#") || prompt.ends_with("=>"));
         let is_shell = prompt == format!("{}$", self.node);
-        (is_psql || is_shell) && usize::from(column) == prompt.len() + 1
+        (is_psql || is_shell) && usize::from(column) > prompt.len()
     }
 
     /// Whether the line that is being typed begins with a prompt of psql.
@@ -137,7 +137,9 @@ impl View {
         }
         let Some(shell) = self.shown_shell() else { return false };
         let has_work = |script: &Script| {
-            !script.showing_solution && (script.has_open_task() || !script.shells_of_step(model).is_empty())
+            let asks_for_sql = script.expected_command().is_some_and(|command| command.sql().is_some());
+            !script.showing_solution
+                && (asks_for_sql || script.has_open_task() || !script.shells_of_step(model).is_empty())
         };
         self.shell.is_used_since_text
             || shell.terminal().alternate_screen()
