@@ -1,6 +1,7 @@
 //! A bookmark as the progress file stores it. It can still be resumed after the lesson has been corrected.
 
 use replab_model::lessons::script::{Bookmark, SavedResult, Script};
+use replab_scenario::SHIPPED;
 use serde::{Deserialize, Serialize};
 
 use crate::built_in;
@@ -51,8 +52,8 @@ impl SavedAttempt {
     }
 
     /// The bookmark for today's version of the lesson. A changed question loses its result, and so does a changed task
-    /// unless it was played in a released edition. The lesson resumes before those. None if there is nothing that this
-    /// student can resume.
+    /// unless it was played in a released edition. The lesson resumes before those, except in self-study with a built-in
+    /// lesson. None if there is nothing that this student can resume.
     pub fn bookmark_for(&self, script: &Script) -> Option<Bookmark> {
         if !self.bookmark.fits(script) || !self.bookmark.has_work() {
             return None;
@@ -77,6 +78,12 @@ impl SavedAttempt {
                     record: pair.translate(saved.record),
                 };
             }
+        }
+
+        // A new release may add questions and tasks. Where no grade depends on them, the learner's place matters more.
+        let is_built_in = SHIPPED.iter().any(|(name, _)| *name == script.name);
+        if is_built_in && !script.is_homework() {
+            return Some(bookmark);
         }
 
         // Jumping past an open question or task would give it away.

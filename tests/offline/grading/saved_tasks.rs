@@ -104,3 +104,18 @@ fn the_earlier_hand_in_confirms_a_task_that_was_carried_into_another_edition() {
         1
     );
 }
+
+#[test]
+fn self_study_resumes_in_the_same_chapter_of_a_rewritten_lesson() {
+    for number in ["02", "20", "22", "23", "25", "35", "38", "64", "71"] {
+        let today = replab_scenario::load(number).unwrap().script;
+        let mut played = parse(&today.name, text_of("535975fd", number)).script;
+        let chapters: Vec<(usize, String)> = played.chapters().map(|(at, name)| (at, name.to_owned())).collect();
+        for (at, chapter) in chapters.into_iter().skip(1) {
+            played.at = at;
+            let saved = SavedAttempt::new(played.bookmark("lab"), Some(&played));
+            let step = today.step_of_bookmark(&saved.bookmark_for(&today).unwrap());
+            assert_eq!(today.steps[step].chapter, Some(chapter), "{number}");
+        }
+    }
+}
