@@ -31,11 +31,13 @@ for lesson in "$@"; do
         [ $tries -lt 120 ] || { echo "$lesson did not start" >&2; tmux kill-session -t "$screen"; exit 1; }
         sleep 1
     done
-    # A reader needs some seconds for each text; a question is answered with the second choice.
+    # A reader needs some seconds for each text; a question is answered with the second choice, and a task by its hints.
     while ! shows "Finished: "; do
         sleep $reading_seconds
         if shows "1 to [0-9].* answers"; then
             tmux send-keys -t "$screen" 2
+        elif shows "H for a"; then
+            tmux send-keys -t "$screen" H
         elif shows "Space *continues\|Your turn"; then
             tmux send-keys -t "$screen" Space
         fi

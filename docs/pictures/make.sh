@@ -13,11 +13,11 @@ cd "$(dirname "$0")"
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 77 54 58 66 72 74; do set -- "$@" --svg "${moment}s"; done
+for moment in 82 50 58 66 71 78; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.
-"$replab" export ../../tests/recordings/64-*.replab --quiet --size 80x24 --svg 29.05s -o leader-key.svg
+"$replab" export ../../tests/recordings/64-*.replab --quiet --size 80x24 --svg 26.3s -o leader-key.svg
 "$replab" export ../../tests/recordings/66-*.replab --quiet --size 80x24 --svg 35.0s -o patroni-dies.svg
 
 # The illustrations of replication.md.

@@ -170,12 +170,13 @@ impl StartMenu {
     }
 
     /// The lesson that the learner has last left, or else the next unplayed one that can be played here. Those of the
-    /// core path come first.
+    /// core path come first, and then the drills.
     pub fn next_lesson(&self) -> Option<&MenuEntry> {
         let mut path: Vec<usize> = self.stages.iter().flat_map(|stage| stage.lessons.clone()).collect();
         if path.is_empty() {
             path.extend(0..self.lessons.len());
         }
+        path.extend((0..self.lessons.len()).filter(|at| self.lessons[*at].is_drill));
         if let Some(position) = path.iter().position(|at| self.latest == Some(Latest::Finished(*at))) {
             path.rotate_left(position + 1);
         }

@@ -360,7 +360,7 @@ fn a_subscription_by_hand_is_drawn_with_its_state() {
     assert!(!before.contains("━▶") && !before.contains("━✖"), "{before}");
     let working = drawn_at("sql a UPDATE");
     assert!(working.contains("━▶") && working.contains("streaming"), "{working}");
-    let failing = drawn_at("sql b ALTER TABLE");
+    let failing = drawn_at(r#"shell b psql -Atc "SELECT apply_error_count"#);
     assert!(
         failing.contains("━✖") && failing.contains("b can't apply what a wrote"),
         "{failing}"
@@ -378,7 +378,10 @@ fn patronis_switchover_is_not_the_learners_mistake() {
     for (now, msg) in messages(&recording) {
         update(&mut lab, now, msg);
         let script = lab.shared.script.as_mut().unwrap();
-        if !script.current_step().is_some_and(Step::runs_shell) {
+        if !script
+            .current_step()
+            .is_some_and(|step| step.by_learner && step.runs_shell())
+        {
             continue;
         }
 

@@ -21,11 +21,11 @@ fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
 }
 
 #[test]
-fn each_stage_takes_about_two_hours_and_the_lecture_ninety_minutes() {
+fn the_stages_take_about_two_and_three_hours_and_the_lecture_ninety_minutes() {
     let minutes = |source: &String| replab_scenario::load(source).unwrap().minutes.unwrap();
-    for stage in &BUILT_IN.stages {
+    for (stage, expected) in BUILT_IN.stages.iter().zip([90..=130, 150..=190]) {
         let total: u32 = BUILT_IN.lessons_in(stage).map(|lesson| minutes(&lesson.source)).sum();
-        assert!((90..=130).contains(&total), "{}: {total}", stage.title);
+        assert!(expected.contains(&total), "{}: {total}", stage.title);
     }
     assert_eq!(BUILT_IN.lecture.iter().map(minutes).sum::<u32>(), 90);
 }

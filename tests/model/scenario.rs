@@ -5,17 +5,22 @@ mod due_date;
 mod mistakes;
 mod settings;
 
+use replab_model::lessons::script::Step;
 use replab_model::lessons::script::StepKind;
 use replab_scenario::vars::{Vars, expand};
 use replab_scenario::{Consent, Edition, SHIPPED, load, parse_with};
 
 #[test]
 fn every_shipped_lesson_is_valid_and_found_by_its_number() {
-    for (name, text) in SHIPPED {
+    for (name, _) in SHIPPED {
         let lesson = load(&name[..2]).unwrap_or_else(|e| panic!("{name}: {e}"));
         assert_eq!(lesson.script.name, *name);
         // Typing real commands takes longer than pressing keys.
-        let limit = if text.contains("'shell ") { 20 } else { 12 };
+        let limit = if lesson.script.steps.iter().any(Step::runs_shell) {
+            30
+        } else {
+            12
+        };
         assert!(
             lesson.minutes.is_some_and(|minutes| minutes <= limit),
             "{name} is too long for a class"

@@ -1,6 +1,6 @@
 //! Completion of operations: updates the model and reports the result.
 
-use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::command::{Command, CommandOrigin, ShellCommand};
 use crate::cluster::failover::{poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
@@ -173,7 +173,9 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
     match (op.origin, &outcome.result, command.shell_line()) {
         (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
-        (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, &why.to_string()),
+        (CommandOrigin::Script, Err(why), Some(line)) => {
+            script.record_output(line, &ShellCommand::expand_summary(&why.to_string()));
+        }
         _ => {}
     }
 }

@@ -243,7 +243,8 @@ fn can_keep_servers(model: Model) -> bool {
     model.shared.stage == LabStage::Live && model.patroni.is_none()
 }
 
-/// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one.
+/// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one. If a
+/// lesson asks for that promotion, the warning would only answer its question.
 fn needs_confirmation(model: Model, command: &Command) -> bool {
     let is_behind = |node| {
         model
@@ -251,7 +252,13 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
             .iter()
             .any(|(_, lead_bytes)| *lead_bytes > NEGLIGIBLE_WAL_BYTES)
     };
-    command.facts().needs_confirmation || command.promoted_standby().is_some_and(is_behind)
+    let is_risky_promotion = command.promoted_standby().is_some_and(is_behind);
+    command.facts().needs_confirmation || (is_risky_promotion && !is_asked_for(model, command))
+}
+
+fn is_asked_for(model: Model, command: &Command) -> bool {
+    let expected = model.shared.script.as_ref().and_then(Script::expected_command);
+    expected.is_some_and(|wanted| wanted.is_equivalent(command, model.node_names()))
 }
 
 fn describe_unasked(model: Model, command: &Command) -> String {
@@ -307,14 +314,7 @@ impl View {
     /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be
     /// confirmed.
     pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        let Some(script) = &model.shared.script else {
-            return self.submit(model, command);
-        };
-
-        let is_asked = script
-            .expected_command()
-            .is_some_and(|wanted| wanted.is_equivalent(&command, model.node_names()));
-        if is_asked || command.facts().read_only {
+        if model.shared.script.is_none() || is_asked_for(model, &command) || command.facts().read_only {
             return self.submit(model, command);
         }
 

@@ -183,8 +183,48 @@ const SWITCHOVER: &[Detour] = &[
         ],
     ),
     (
-        "kill s1",
-        &[Shell("s2", "pg_ctl stop -m immediate"), Sees(Stopped("s2")), Retry],
+        "task 1",
+        &[
+            Shell(
+                "s1",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s2, p)'"; pg_ctl reload"#,
+            ),
+            Sees(FeedbackWhen("sync_state(s2) != async")),
+            Shell(
+                "s1",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'ANY 2 (s2, p)'"; pg_ctl reload"#,
+            ),
+            Sees(FeedbackWhen("sync_state(s2) = quorum")),
+        ],
+    ),
+    (
+        "task 2",
+        &[
+            Shell("s2", "pg_ctl promote"),
+            Sees(Filled(phrases::LOST_BY_PROMOTION, &["p", "s2"])),
+            Retry,
+        ],
+    ),
+];
+
+const SPLIT_BRAIN: &[Detour] = &[
+    ("promote s1", TYPES_OUTSIDE_THE_SHELL),
+    (
+        "task 1",
+        &[
+            Shell(
+                "p",
+                "psql -c 'ALTER SYSTEM SET default_transaction_read_only = on'; pg_ctl reload",
+            ),
+            Sees(FeedbackFrom("p", "default_transaction_read_only")),
+            Shell("p", "psql -c 'ALTER SYSTEM RESET ALL'; pg_ctl stop -m immediate"),
+            Sees(FeedbackWhen("state(p) = down")),
+            Shell("s1", r#"psql -c "UPDATE orders SET item = 'rice' WHERE id = 2""#),
+            Sees(FeedbackFrom("s1", "HAVING")),
+            Shell("s1", "pg_ctl stop"),
+            Sees(FeedbackWhen("state(s1) = down")),
+            Retry,
+        ],
     ),
 ];
 
@@ -207,6 +247,10 @@ const DIVERGED: &[Detour] = &[
             Shell("s2", "pg_ctl start"),
             Sees(FeedbackWhen("log(s2) !~ does not exist")),
         ],
+    ),
+    (
+        "task 1",
+        &[Shell("p", "pg_ctl start"), Sees(FeedbackWhen("primaries > 1")), Retry],
     ),
 ];
 
@@ -232,6 +276,18 @@ const FULL_DISK: &[Detour] = &[
                 "p",
                 r#"psql -c "SELECT pg_copy_physical_replication_slot('saved', 's1'), pg_drop_replication_slot('saved')""#,
             ),
+        ],
+    ),
+    (
+        "task 1",
+        &[
+            Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
+            Shell(
+                "s1",
+                "pg_basebackup -h $P_HOST -p $P_PORT -U replab_repl -d application_name=s1 -D $PGDATA -c fast -R",
+            ),
+            Shell("s1", "pg_ctl start -l ~/server.log"),
+            Sees(FeedbackFrom("p", "wal_status = 'lost'")),
         ],
     ),
 ];
@@ -263,11 +319,27 @@ const NOT_A_BACKUP: &[Detour] = &[
         ],
     ),
     (
-        "replay pause",
+        "task 1",
         &[
             Shell("s1", "psql -c 'SELECT pg_wal_replay_pause()'"),
             Sees(FeedbackWhen("replay_paused(s1) = yes")),
             Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
+        ],
+    ),
+    (
+        "task 2",
+        &[
+            Shell("r", "pg_ctl start"),
+            Sees(FeedbackWhen("role(r) = primary")),
+            Retry,
+        ],
+    ),
+    (
+        "task 3",
+        &[
+            Shell("p", r#"psql -c "INSERT INTO shop_orders VALUES (3, 'sugar')""#),
+            Sees(FeedbackFrom("p", "NOT IN")),
+            Shell("p", "psql -c 'DELETE FROM shop_orders WHERE id = 3'"),
         ],
     ),
 ];
@@ -657,7 +729,7 @@ lessons! {
     lesson_20: "20", SWITCHOVER, [as_processes: Extended, in_docker_18: Nightly];
     lesson_21: "21", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_22: "22", DIVERGED, [as_processes: Extended, in_docker_18: Nightly];
-    lesson_23: "23", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_23: "23", SPLIT_BRAIN, [as_processes: Extended, in_docker_18: Nightly];
     lesson_24: "24", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_25: "25", FULL_DISK, [as_processes: Extended, in_docker_18: Nightly];
     lesson_26: "26", &[], [as_processes: Short, in_docker_18: Nightly];

@@ -46,7 +46,7 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
         "Try a drill",
         "Browse all lessons",
         "0 of 12",
-        "0 of 8",
+        "0 of 9",
         "Multi-master",
     ] {
         terminal.until_text(choice);

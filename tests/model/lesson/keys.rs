@@ -48,6 +48,7 @@ fn exercises_need_only_what_learners_have_done() {
         } else {
             assert!(!own.is_empty(), "{name} leaves no action to the learner");
         }
+        done.extend(verbs(script.steps.iter().filter(|step| step.by_learner)));
     }
 
     assert!(

@@ -71,7 +71,7 @@ fn a_command_that_is_typed_outside_the_shell_changes_nothing() {
     for lab in [
         at_step("35", Step::is_text),
         at_turn("02", "CREATE ROLE"),
-        at_turn("35", "pg_dump"),
+        at_step("35", |step| step.kind_name() == "task"),
     ] {
         for (command, ms_per_key) in COMMON_COMMANDS
             .iter()

@@ -250,7 +250,7 @@ fn the_course_continues_where_the_learner_was() {
         (Some(Latest::Left(index(50))), 50),
         (Some(Latest::Finished(index(2))), 28),
         (Some(Latest::Finished(index(50))), 6),
-        (Some(Latest::Finished(index(59))), 6),
+        (Some(Latest::Finished(index(59))), 72),
     ] {
         menu.latest = latest;
         assert_eq!(menu.next_lesson().unwrap().number, Some(next), "{latest:?}");

@@ -69,8 +69,8 @@ impl Script {
         self.steps_behind_shown_text().filter_map(|at| {
             let step = &self.steps[at];
             let result = self.results.get(at)?;
-            // A statement is shown with its error anyway.
-            (result.ok && step.refused.is_some() && !step.has_own_sql()).then_some(result.detail.as_str())
+            let is_shown_anyway = step.has_own_sql() || step.runs_shell();
+            (result.ok && step.refused.is_some() && !is_shown_anyway).then_some(result.detail.as_str())
         })
     }
 

@@ -116,19 +116,18 @@ impl Script {
         // Where the learner has to find the fault, the node of the solution would give it away.
         let is_shell_only = self.current_step().is_some_and(|goal| goal.shell_only);
         if hinted.is_empty() && is_shell_only && !step.hides_panels {
-            return solution
-                .iter()
-                .flat_map(Step::commands)
-                .filter_map(Command::shell_line)
-                .collect();
+            // The last command runs on the node that the task is about. Earlier ones may only prepare another node.
+            let commands = solution.iter().flat_map(Step::commands);
+            return commands.filter_map(Command::shell_line).rev().collect();
         }
         hinted
     }
 
-    /// Records what a command of the current step has printed, if the learner could have typed it instead.
+    /// Records what a command of the current step has printed, if the learner could have typed it instead, or if it is
+    /// meant to fail.
     pub(crate) fn record_output(&mut self, line: ShellLine, output: &str) {
-        let is_learners = |step: &Step| step.by_learner || step.is_solution;
-        if self.current_step().is_some_and(is_learners) || self.lines_in_text().contains(&line) {
+        let is_shown = |step: &Step| step.by_learner || step.is_solution || step.refused.is_some();
+        if self.current_step().is_some_and(is_shown) || self.lines_in_text().contains(&line) {
             let ShellLine { node, script } = line;
             let step = self.at;
             let is_repeated = |entry: &TranscriptEntry| entry.node == node && entry.script == script;

@@ -104,6 +104,9 @@ fn describe_timeout(model: Model) -> Option<String> {
         Trouble::Fault(fault) => model.ms_until_fault_noticed(fault),
         _ => None,
     })?;
+    if left_ms < 1_000 {
+        return Some("PostgreSQL is about to notice the silence.".to_owned());
+    }
     Some(format!(
         "PostgreSQL notices the silence in {}.",
         metrics::format_elapsed(left_ms)
