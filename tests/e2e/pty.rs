@@ -10,6 +10,7 @@ mod homework;
 mod idle;
 mod jobs;
 pub mod learner;
+mod lecture;
 mod leftovers;
 mod lessons;
 mod repair_test;

@@ -1,0 +1,131 @@
+//! Lessons that are played with a single key: the lecture with a presenter's remote, and a lesson by a slow reader.
+
+use replab_scenario::course::BUILT_IN;
+
+use super::leave;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::phrases;
+use crate::support::screen::text_number;
+use crate::support::terminal::Terminal;
+
+const PAGE_DOWN: &str = "\x1b[6~";
+const PAGE_UP: &str = "\x1b[5~";
+const PROJECTOR: (u16, u16) = (120, 30);
+
+/// The number of the text, and the line with which the lesson waits for a key.
+type Prompt = (usize, String);
+
+fn prompt_on(screen: &str) -> Option<Prompt> {
+    const PROMPTS: [&str; 4] = [
+        phrases::SPACE_CONTINUES,
+        phrases::ANSWERS_OR_HINT,
+        phrases::YOUR_TURN,
+        phrases::FINISHED,
+    ];
+    assert!(!screen.contains(phrases::LESSON_STOPPED), "{screen}");
+    let line = screen
+        .lines()
+        .rfind(|line| PROMPTS.iter().any(|prompt| line.contains(prompt)))?;
+    Some((text_number(screen)?, line.to_owned()))
+}
+
+fn press_until_next_prompt(terminal: &mut Terminal, key: &str, current: &Prompt) -> Prompt {
+    terminal.keys(key);
+    terminal.until("the next prompt", |screen| {
+        prompt_on(screen).filter(|next| next != current)
+    })
+}
+
+/// Plays the class's lessons from the first text on, and checks that every text and every vote was on the screen.
+fn present(terminal: &mut Terminal, lessons: &[String]) {
+    let mut prompt = terminal.until("the first text", prompt_on);
+    for (index, lesson) in lessons.iter().enumerate() {
+        if index > 0 {
+            prompt = press_until_next_prompt(terminal, PAGE_DOWN, &prompt);
+        }
+
+        let mut texts = Vec::new();
+        let mut votes = 0;
+        while !prompt.1.contains(phrases::FINISHED) {
+            texts.push(prompt.0);
+            votes += usize::from(prompt.1.contains(phrases::ANSWERS_OR_HINT));
+            prompt = press_until_next_prompt(terminal, PAGE_DOWN, &prompt);
+        }
+
+        let script = replab_scenario::load(lesson).unwrap().script;
+        texts.dedup();
+        assert_eq!(
+            texts,
+            (1..=script.page_number_and_total().1).collect::<Vec<_>>(),
+            "{lesson}"
+        );
+        let questions = script.steps.iter().filter(|step| step.kind_name() == "ask");
+        assert_eq!(votes, questions.count(), "{lesson}");
+    }
+}
+
+#[lab_test(extended, servers = 6)]
+fn page_down_alone_plays_the_whole_lecture() {
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+    let mut terminal = Terminal::start(&env, &["class", "--lecture"], PROJECTOR);
+    for lesson in &BUILT_IN.lecture {
+        terminal.until_text(&replab_scenario::load(lesson).unwrap().script.title);
+    }
+
+    terminal.keys(PAGE_DOWN);
+    present(&mut terminal, &BUILT_IN.lecture);
+    leave(&env, &mut terminal);
+}
+
+#[lab_test(short)]
+fn page_down_solves_tasks_and_page_up_goes_back() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let mut terminal = Terminal::start(&env, &["class", "20"], PROJECTOR);
+    present(&mut terminal, &["20".to_owned()]);
+
+    let end = terminal.until("the result", prompt_on);
+    assert_eq!(press_until_next_prompt(&mut terminal, PAGE_UP, &end).0, end.0 - 1);
+    leave(&env, &mut terminal);
+}
+
+/// The lab's clock in the first line, in seconds.
+fn lab_seconds(screen: &str) -> Option<u32> {
+    screen.lines().next()?.split_whitespace().find_map(|word| {
+        let (minutes, seconds) = word.split_once(':')?;
+        Some(minutes.parse::<u32>().ok()? * 60 + seconds.parse::<u32>().ok()?)
+    })
+}
+
+/// Clients that kept writing would fill the segment in about three minutes.
+#[lab_test(extended, lesson = "35")]
+fn lesson_35_waits_for_a_slow_reader_to_switch_the_segment() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let mut terminal = Terminal::start(&env, &["class", "35"], PROJECTOR);
+    let play_until = |terminal: &mut Terminal, words: &str| {
+        let mut prompt = terminal.until("a prompt", prompt_on);
+        while !prompt.1.contains(words) {
+            prompt = press_until_next_prompt(terminal, PAGE_DOWN, &prompt);
+        }
+        prompt
+    };
+
+    let turn = play_until(&mut terminal, "archive switch");
+    let start = terminal.until("the clock", lab_seconds);
+    for second in (start..=start + 300).step_by(10) {
+        terminal.until("the clock to advance", |screen| {
+            (lab_seconds(screen)? >= second).then_some(())
+        });
+        assert_eq!(terminal.until("the turn", prompt_on), turn);
+    }
+
+    terminal.command("archive switch");
+    terminal.until("the next text", |screen| (text_number(screen)? > turn.0).then_some(()));
+    play_until(&mut terminal, phrases::FINISHED);
+    leave(&env, &mut terminal);
+}
