@@ -429,10 +429,11 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
     })
 }
 
-/// Whether a sentence says that commits wait now. What begins with a condition speaks of what may come.
+/// Whether a sentence says that commits wait now. One with a condition only says what may happen.
 fn claims_blocked_commits(sentence: &str) -> bool {
     let sentence = sentence.trim().to_ascii_lowercase();
     !sentence.starts_with("if ")
+        && !sentence.contains(": if ")
         && !sentence.contains("no commit waits")
         && ["commits wait", "commits will wait", "no commit", "nothing can commit"]
             .iter()
