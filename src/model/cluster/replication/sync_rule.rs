@@ -96,12 +96,23 @@ impl SyncRule {
         format!("{word} {k} ({})", quoted.join(", "))
     }
 
-    /// Reads what `SHOW synchronous_standby_names` printed; None if the lab doesn't understand it.
+    /// Reads a value of `synchronous_standby_names`: `FIRST n (…)`, `ANY n (…)`, `n (…)` or a bare list. None if the lab
+    /// doesn't understand it. To PostgreSQL, `off` is just a standby's name.
     pub fn from_setting(text: &str) -> Option<Self> {
-        if text.trim().is_empty() {
-            Some(Self::Off)
-        } else {
-            text.parse().ok()
+        let text = text.trim();
+        if text.is_empty() {
+            return Some(Self::Off);
+        }
+        let Some((head, rest)) = text.split_once('(') else {
+            return Some(Self::First(1, parse_name_list(text)?));
+        };
+
+        let list = parse_name_list(rest.strip_suffix(')')?)?;
+        let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k));
+        match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
+            ["first", k] | [k] => Some(Self::First(count(k)?, list)),
+            ["any", k] => Some(Self::Any(count(k)?, list)),
+            _ => None,
         }
     }
 }
@@ -134,25 +145,12 @@ impl fmt::Display for SyncRule {
 impl FromStr for SyncRule {
     type Err = SyncRuleError;
 
-    /// Accepts `off` and PostgreSQL's forms: `FIRST n (…)`, `ANY n (…)`, `n (…)` and a bare list.
+    /// Accepts `off`, and whatever [`SyncRule::from_setting`] does.
     fn from_str(text: &str) -> Result<Self, SyncRuleError> {
-        let bad = || SyncRuleError(text.chars().take(80).collect());
-        let trimmed = text.trim();
-        if ["off", "none", ""].contains(&trimmed.to_ascii_lowercase().as_str()) {
+        if ["off", "none"].contains(&text.trim().to_ascii_lowercase().as_str()) {
             return Ok(Self::Off);
         }
-        let Some((head, rest)) = trimmed.split_once('(') else {
-            return Ok(Self::First(1, parse_name_list(trimmed).ok_or_else(bad)?));
-        };
-
-        let list_text = rest.trim_end().strip_suffix(')').ok_or_else(bad)?;
-        let list = parse_name_list(list_text).ok_or_else(bad)?;
-        let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k)).ok_or_else(bad);
-        match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
-            ["first", k] | [k] => Ok(Self::First(count(k)?, list)),
-            ["any", k] => Ok(Self::Any(count(k)?, list)),
-            _ => Err(bad()),
-        }
+        Self::from_setting(text).ok_or_else(|| SyncRuleError(text.chars().take(80).collect()))
     }
 }
 
@@ -178,6 +176,15 @@ fn parse_name_list(text: &str) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn off_is_a_name_in_a_setting_but_not_in_a_command() {
+        assert_eq!(
+            SyncRule::from_setting("off"),
+            Some(SyncRule::First(1, vec!["off".to_owned()]))
+        );
+        assert_eq!("off".parse(), Ok(SyncRule::Off));
+    }
 
     #[test]
     fn parses_postgres_syntax() {
