@@ -112,7 +112,7 @@ impl Diagram<'_> {
         let rule = self.trace.rule_label();
         let level = self.trace.plan.level;
         let width = usize::from(area.width).saturating_sub(4);
-        let titles = if rule == "asynchronous" && level == CommitLevel::On {
+        let titles = if self.trace.is_asynchronous() && level == CommitLevel::On {
             // Without a rule, the default level would only look like a contradiction.
             vec![format!("{name} · {rule}")]
         } else {

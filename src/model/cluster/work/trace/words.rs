@@ -41,6 +41,11 @@ impl CommitTrace {
         }
     }
 
+    /// Whether there was no rule at the commit.
+    pub fn is_asynchronous(&self) -> bool {
+        self.at_commit.rule.trim().is_empty()
+    }
+
     /// A message's label on its arrow. The answer to `COMMIT` is "OK" only if it has no warning or error.
     pub fn label_of(&self, event: &TraceEvent) -> &'static str {
         match (event.message, &self.outcome) {
