@@ -150,3 +150,20 @@ fn processes_are_preferred_and_a_lone_primary_serves_as_the_replica() {
         "a test run displaces no recording"
     );
 }
+
+#[lab_test(short)]
+fn a_rule_that_can_never_be_met_gets_a_warning() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    for (rule, is_unmet) in [("replica1", true), ("s1", false)] {
+        let options = format!("--standbys 1 --set synchronous_standby_names={rule}");
+        let (code, _, err) = output(&mut testdb(&env, &options, "true"));
+        assert_eq!(
+            (code, err.contains("synchronous_standby_names")),
+            (0, is_unmet),
+            "{err}"
+        );
+    }
+}

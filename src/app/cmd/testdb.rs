@@ -8,10 +8,13 @@ use color_eyre::eyre::Result;
 use replab_drive::{Context, Endpoint};
 use replab_model::NodeName;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::vocabulary::text::joined;
 use replab_pg::sql::application::{SUPERUSER, TEST_DATABASE};
 
 use super::run::{self, environment};
 use crate::app::headless::RunMode;
+use crate::app::print::print_message;
 use crate::app::schema::{Schema, SchemaError, Target};
 use crate::app::setup::RuntimeInfo;
 use crate::app::signals::ShutdownSignal;
@@ -49,10 +52,36 @@ pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: 
         ..Topology::primary_with_standbys(standbys)
     };
 
+    if let Some(warning) = describe_unmet_rule(&common.settings, &topology) {
+        print_message(&warning)?;
+    }
+
     let mut spec = LabSpec::for_program(topology, Purpose::Test(Box::new(TestRun { argv, schema })));
     spec.needs.prefers_processes = true;
     let (code, _) = open_and_run_lab(common, spec, &RunMode::silent()).await?;
     Ok(code)
+}
+
+/// A warning if `--set` has a synchronous rule that needs more standbys than the cluster has of that name.
+fn describe_unmet_rule(settings: &[(String, String)], topology: &Topology) -> Option<String> {
+    let (_, value) = settings
+        .iter()
+        .rfind(|(name, _)| name.eq_ignore_ascii_case("synchronous_standby_names"))?;
+    let rule = SyncRule::from_setting(value)?;
+    let standbys = || topology.nodes.iter().filter(|node| node.upstream.is_some());
+    let listed = standbys()
+        .filter(|node| rule.matches_standby(node.name.as_str()))
+        .count();
+    if listed >= rule.required_confirmations() as usize {
+        return None;
+    }
+
+    let names = joined(standbys().map(|node| &node.name), ", ");
+    Some(format!(
+        "warning: every commit will hang, because synchronous_standby_names needs standbys that this cluster doesn't \
+         have. Its standbys are: {}. --standbys N adds s1, s2 and so on",
+        if names.is_empty() { "none" } else { &names }
+    ))
 }
 
 impl TestRun {
