@@ -3,8 +3,8 @@
 //! A restored copy is a node of its group, but no member of the cluster: neither a standby nor a primary, whatever its
 //! samples say.
 //!
-//! `target` has the syntax of targets, `plan` chooses the backup, `copies` recognises restored copies and counts their
-//! writes, and `words` has the journal's sentences.
+//! `target` has the syntax of targets, `branches` knows which backups and targets a history has, `plan` chooses the
+//! backup, `copies` recognises restored copies and counts their writes, and `messages` has the journal's sentences.
 
 use serde::{Deserialize, Serialize};
 use target::PointName;
@@ -15,6 +15,7 @@ use crate::cluster::nodes::recovery::RecoveryTarget;
 use crate::cluster::work::ledger::WriteIds;
 use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
 
+mod branches;
 pub(crate) mod copies;
 pub(crate) mod messages;
 pub mod plan;

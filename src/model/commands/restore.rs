@@ -158,7 +158,15 @@ impl CommandHandler for RestoreCommand {
             | (Self::Count(node), RestoreOutput::Counted(reading)) => {
                 let restore = model.node(node).and_then(|node| model.restore_of(node));
                 restore.map(|restore| {
-                    let (tone, sentences) = messages::describe_copy(model, restore, reading);
+                    let (tone, mut sentences) = messages::describe_copy(model, restore, reading);
+                    if let Self::Restore(request) = self {
+                        sentences.extend(messages::describe_other_branches(
+                            model,
+                            request,
+                            restore,
+                            ended.op.since,
+                        ));
+                    }
                     (tone, sentences.join(". "))
                 })
             }

@@ -221,7 +221,7 @@ impl Group {
     /// doesn't know it.
     pub fn restorable(&self) -> Option<Restorable> {
         let store = &self.archive.store;
-        let history = self.history_of(self.primary_node()?);
+        let history = self.primary_history();
         let is_known = history.first()?.id == 1 && history[1..].iter().all(|entry| entry.fork.is_some());
         if !is_known {
             return None;
@@ -241,20 +241,20 @@ impl Group {
             number,
         };
 
-        // A backup may begin in the segment in which its timeline was left.
+        // The archive may begin in the segment in which its timeline was left.
         let is_in_history = |start: &Segment| {
             [start.number, start.number.saturating_sub(1)]
                 .map(|number| entry_at(number).id)
                 .contains(&start.timeline)
         };
 
-        let starts = store
-            .backups
-            .iter()
-            .filter_map(|(name, backup)| Some((backup.start.filter(is_in_history)?, name)));
-        let backup = starts.max_by_key(|(start, _)| start.number);
+        let is_complete = |name: &str| store.backups.get(name).is_some_and(|stored| stored.start.is_some());
+        let backup = self
+            .backups_in(&history)
+            .into_iter()
+            .rfind(|(name, _)| is_complete(name));
         let first = backup
-            .map(|(start, _)| start)
+            .map(|(_, start)| start)
             .or_else(|| store.ranges().map(|(first, _)| first).find(is_in_history))?;
 
         // Recovery follows a later timeline only if it finds its history file, and those of all lower numbers.
@@ -272,7 +272,7 @@ impl Group {
         let missing_history = first_missing_history.filter(|missing| *missing <= end.timeline);
         Some(Restorable {
             missing_history,
-            backup: backup.map(|(_, name)| name.clone()),
+            backup: backup.map(|(name, _)| name.to_owned()),
             end,
             ends_at_hole: missing_history.is_some()
                 || store.ranges().any(|(first, last)| is_later(first) || is_later(last)),

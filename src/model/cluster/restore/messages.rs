@@ -12,7 +12,7 @@ use crate::cluster::restore::{BackupName, CommitRecord, CopyReading, Restore};
 use crate::cluster::work::ledger;
 use crate::vocabulary::durations::format_lab_time;
 use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_plural};
-use crate::{Lsn, Model, Node, NodeName};
+use crate::{Lsn, Model, Node, NodeName, Stamp};
 
 pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
     let from = backup.map_or("a base backup".to_owned(), |name| format!("the backup {name}"));
@@ -309,6 +309,31 @@ fn describe_unreached_target(
     };
 
     let end = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
-    let cause = cause.map_or(String::new(), |cause| format!(". {cause}"));
+    let at = model.time_of_target(&request.target, model.shared.now);
+    let mut causes = model.describe_abandoned_branches(request, at);
+    causes.extend(cause);
+    let cause = joined(causes.iter().map(|cause| format!(". {cause}")), "");
     format!("the target can't be reached: the archived WAL ends before it{end}{cause}{hint}")
+}
+
+/// The abandoned branches that may have what a finished restore was meant to get. `asked` is when it began.
+pub fn describe_other_branches(model: Model, request: &RestoreRequest, restore: &Restore, asked: Stamp) -> Vec<String> {
+    // A position or a transaction ID beyond the fork exists on both branches, with different contents.
+    let is_ambiguous = matches!(
+        request.target,
+        Target::Lsn(_) | Target::BeforeXid(_) | Target::BeforeDrop
+    );
+    let has_passed_fork = restore.end.is_some_and(|(timeline, _)| timeline > 1);
+    let lacks_writes = restore.writes.as_ref().is_some_and(|writes| writes.missing > 0);
+    if !has_passed_fork || !(lacks_writes || is_ambiguous) {
+        return Vec::new();
+    }
+
+    // A relative target would be another moment by the time that the command is typed.
+    let at = model.time_of_target(&request.target, asked);
+    let request = RestoreRequest {
+        target: at.map_or(request.target.clone(), Target::LabTime),
+        ..request.clone()
+    };
+    model.describe_abandoned_branches(&request, at)
 }

@@ -104,6 +104,12 @@ impl Model<'_> {
         }
 
         backups.retain(|backup| is_usable(backup));
+        let in_history = self.backups_in(&self.history_to_restore(request.timeline));
+        let is_in_history = |backup: &&Backup| in_history.iter().any(|(name, _)| *name == backup.name.as_str());
+        if backups.iter().any(is_in_history) {
+            backups.retain(is_in_history);
+        }
+
         // Only the oldest backup surely precedes a restore point that the lab didn't create.
         if matches!(&request.target, Target::Point(name) if log.point(name.as_str()).is_none()) {
             backups.truncate(1);

@@ -21,7 +21,7 @@ const KEYWORDS: [&str; 5] = ["from", "to", "before", "timeline", "archive"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreRequest {
     pub node: NodeName,
-    /// None for the newest one that is older than the target.
+    /// None for the newest one that is older than the target, if possible in the history that is to be followed.
     pub backup: Option<BackupName>,
     pub target: Target,
     pub timeline: TargetTimeline,
