@@ -52,6 +52,9 @@ SELECT pg_catalog.pg_has_role('pg_monitor', 'USAGE') AS can_begin,
            AND has_function_privilege('pg_hba_file_rules()', 'EXECUTE') AS can_read_hba,
          has_table_privilege('pg_file_settings', 'SELECT')
            AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE') AS can_read_files,
+         has_function_privilege('pg_stat_file(text, boolean)', 'EXECUTE')
+           AND pg_has_role('pg_read_server_files', 'USAGE')
+           AND pg_has_role('pg_read_all_settings', 'USAGE') AS can_stat_files,
          EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock') AS has_lock_waits,
          EXISTS (SELECT FROM pg_prepared_xacts) AS has_prepared,
          EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS setting
@@ -550,6 +553,14 @@ ORDER BY name
   \g (tuples_only=on)
 \endif
 
+\if :checks_can_stat_files
+  SELECT format('%s has changed since the last reload, so an edit may not be in force.',
+                regexp_replace(path, '.*/', '')) AS note
+  FROM unnest(ARRAY[current_setting('config_file'), 'postgresql.auto.conf', current_setting('hba_file')]) AS path
+  WHERE (pg_stat_file(path, true)).modification > pg_conf_load_time()
+  \g (tuples_only=on)
+\endif
+
 \if :checks_has_backups
   SELECT pid, phase, pg_size_pretty(backup_streamed) AS copied FROM pg_stat_progress_basebackup
   \g (footer=off)
@@ -581,7 +592,7 @@ SELECT :'LAST_ERROR_SQLSTATE' = '00000' AS succeeded FROM pg_stat_clear_snapshot
 \unset checks_has_publications \unset checks_has_slots \unset checks_has_logical_slots
 \unset checks_has_old_transactions \unset checks_has_archiver \unset checks_has_pending_restart
 \unset checks_has_backups \unset checks_quiet \unset checks_autocommit \unset checks_on_error_rollback
-\unset checks_can_read_hba \unset checks_can_read_files \unset checks_fetch_count
+\unset checks_can_read_hba \unset checks_can_read_files \unset checks_can_stat_files \unset checks_fetch_count
 
 \if :checks_succeeded
   \set LAST_ERROR_SQLSTATE :checks_last_sqlstate

@@ -34,13 +34,21 @@ async fn repoint(op: &Operation, standby: &NodeName, upstream: &NodeName) -> Res
 
     standby::change_upstream(op, standby, upstream).await;
     failover::spawn_slot_sync(&op.lab, upstream);
-    let streamed = standby::wait_for_streaming(&op.lab, standby, upstream, FOLLOW_TIMEOUT).await;
-    op.lab.sample_all_nodes().await;
-
-    match streamed {
+    let result = match standby::wait_for_streaming(&op.lab, standby, upstream, FOLLOW_TIMEOUT).await {
+        Ok(()) => Ok(reaches_timeline_of(&op.lab, standby, upstream).await.is_ok()),
         Err(why @ Failure::BrokenStandby(_)) => Err(why),
-        streamed => Ok(streamed.is_ok()),
-    }
+        Err(_) => Ok(false),
+    };
+    op.lab.sample_all_nodes().await;
+    result
+}
+
+/// A standby that is past its upstream's fork streams the old timeline for a moment, again and again.
+async fn reaches_timeline_of(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<()> {
+    let timeline = lab.control_connection(upstream)?.sample().await?.timeline;
+    let control = lab.control_connection(standby)?;
+    crate::polling::sample_until(&control, FOLLOW_TIMEOUT, |sample| sample.timeline >= timeline).await?;
+    Ok(())
 }
 
 pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {

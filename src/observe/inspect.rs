@@ -21,6 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 /// This is shorter than the deadline of a call, after which the session of the samples would be closed.
 const TIMEOUT: Duration = Duration::from_millis(1_500);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The control connections of all sampled nodes, through which a subscriber's publisher is asked. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -95,6 +96,7 @@ impl Inspector {
         let mut was_empty = false;
         let mut was_locked = true;
         let mut config_errors = Vec::new();
+        let mut edits = Vec::new();
         // The first tick comes at once, when the server is still busy starting.
         clock.tick().await;
         while !self.out.is_closed() {
@@ -116,10 +118,15 @@ impl Inspector {
                     continue;
                 }
             };
-            inspection.login_error = answer_of(self.control.check_login()).await.err();
+            if let Ok(Some(failure)) = self.control.check_login(LOGIN_TIMEOUT).await {
+                inspection.login_error = Some(escape_control_chars(&failure.error.to_string()));
+                inspection.is_login_error_repeated = failure.is_repeated;
+            }
             // A failed query doesn't mean that the files have been corrected.
             config_errors = answer_of(self.control.config_errors()).await.unwrap_or(config_errors);
             inspection.config_errors.clone_from(&config_errors);
+            edits = answer_of(self.control.unapplied_edits()).await.unwrap_or(edits);
+            inspection.unapplied_edits.clone_from(&edits);
 
             let is_empty = inspection == Inspection::default();
             if !(is_empty && was_empty) {

@@ -9,8 +9,10 @@
 mod archive;
 mod commands;
 mod error;
+mod file_edits;
 mod inspection;
 mod lab_database;
+mod login_probe;
 mod record;
 mod sample;
 mod session;
@@ -24,6 +26,7 @@ use std::time::{Duration, Instant};
 
 pub use error::{ControlError, ServerError};
 pub use inspection::SubscriptionReading;
+pub use login_probe::LoginFailure;
 pub use record::sanitized_statement;
 use replab_model::lock_ignoring_poison;
 use session::ControlSession;

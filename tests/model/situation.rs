@@ -2,9 +2,12 @@
 
 use replab_model::Lab;
 use replab_model::cluster::messages::{InFlight, Msg, WriterPulse};
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
+use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::rules::Rules;
+use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::commands::admit::check_admission;
 use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::diagnosis::situation::{Loss, Severity, Situation};
 use replab_ui::input::keys::Key;
@@ -198,5 +201,44 @@ fn a_slow_commit_blocks_the_clients_lane_only_in_older_recordings() {
         let story = slow_commits(rules, 590_000);
         let mut lanes = story.lab.model.groups[0].incidents.lanes.iter();
         assert_eq!(lanes.any(|lane| lane.state() == LaneState::Blocked), is_blocked);
+    }
+}
+
+/// s1 has been promoted while p keeps running, and s2 is still streaming from p.
+fn standby_of_the_old_primary(rules: Rules) -> Story {
+    let mut story = healthy();
+    story.lab.model.shared.rules = rules;
+    story.promote("s1").run(4);
+    story
+}
+
+#[test]
+fn a_standby_of_the_old_primary_has_a_problem_and_no_known_lag() {
+    for (rules, can_rejoin) in [(Rules::V5, false), (Rules::default(), true)] {
+        let story = standby_of_the_old_primary(rules);
+        let model = story.lab.model.first_group();
+        let findings = model.findings_of(model.node(&name("s2")).unwrap());
+        assert!(findings.iter().any(|finding| finding.symptom == Symptom::FollowsRival));
+        assert!(model.lags().iter().all(|status| status.behind.is_none()));
+
+        let admission = check_admission(model, &"rejoin s2".parse().unwrap());
+        assert_eq!(admission.is_ok(), can_rejoin, "{rules:?}: {admission:?}");
+    }
+}
+
+#[test]
+fn a_standby_that_has_just_left_the_old_primary_is_not_said_to_diverge_from_that() {
+    let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
+    for (rules, is_reported) in [(Rules::V5, true), (Rules::default(), false)] {
+        let mut story = standby_of_the_old_primary(rules);
+        story.lab.model.groups[0].nodes[2].sample.as_mut().unwrap().setup = Some(Setup::default());
+        let logged = NodeObservation::Log(vec![LogLine::new("LOG", text)]);
+        story.lab.msg(Msg::Observed(Observation::Node(name("s2"), logged)));
+        let model = story.lab.model.first_group();
+        assert_eq!(
+            model.has_diverged(model.node(&name("s2")).unwrap()),
+            is_reported,
+            "{rules:?}"
+        );
     }
 }

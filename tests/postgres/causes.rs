@@ -5,6 +5,7 @@ mod contents;
 pub mod course;
 mod drills;
 mod evidence;
+mod files;
 mod fix_check;
 mod fixes;
 mod known_errors;

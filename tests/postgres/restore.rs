@@ -1,5 +1,6 @@
 //! Base backups and restores, by the lab's commands and by hand.
 
+mod forks;
 mod public_reports;
 mod seeded;
 

@@ -176,6 +176,18 @@ impl Rules {
         self >= Self::V6
     }
 
+    /// Whether a standby that has just left a second primary is reported as diverged only once its new upstream is known.
+    /// Before, the journal could name the old one.
+    pub(crate) fn waits_for_upstream_of_diverged_standby(self) -> bool {
+        self >= Self::V6
+    }
+
+    /// Whether `rejoin` accepts a streaming standby that refuses logins, or follows a second primary. Before, such a
+    /// standby counted as healthy.
+    pub(crate) fn rejoins_streaming_standbys_that_are_of_no_use(self) -> bool {
+        self >= Self::V6
+    }
+
     /// Whether a turn stays open if the cluster reaches its target state by itself. Before, that ended the turn, and its
     /// command was a deviation from then on.
     pub(crate) fn waits_for_slow_readers(self) -> bool {

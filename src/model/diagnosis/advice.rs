@@ -200,8 +200,13 @@ impl Model<'_> {
     fn fix_from_cluster(self, finding: &Finding) -> Option<Step> {
         if finding.symptom == Symptom::NoAnswer {
             self.fix_for_recovery_without_wal(finding.node)
+        } else if finding.symptom == Symptom::FollowsRival && self.patroni.is_none() {
+            self.fix_for_lost_upstream(finding)
         } else if self.patroni.is_some() || matches!(finding.cause, Cause::Command(_)) {
             None
+        } else if finding.symptom == Symptom::Down && has_unknown_error(finding) && finding.node.is_standby() {
+            // If the start fails, the next advice is to rejoin.
+            Some(Step::new(PowerAction::Start.command_for(finding.node.name.clone())))
         } else if finding.cause == Cause::Rule {
             self.fix_for_unmet_rule(finding.node)
         } else if finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node {
@@ -237,8 +242,7 @@ impl Model<'_> {
         };
 
         // After several promotions, an upstream may lack a file of a timeline that it was never on.
-        let has_unknown_error = matches!(finding.cause, Cause::Logged(error) if error.known().is_none());
-        let is_stuck = has_unknown_error && self.timelines.len() > 2 && self.has_lasted(finding, RETRY_MS);
+        let is_stuck = has_unknown_error(finding) && self.timelines.len() > 2 && self.has_lasted(finding, RETRY_MS);
         if !is_lost && !is_stuck {
             return None;
         }
@@ -260,8 +264,17 @@ impl Model<'_> {
                 && !node.is_down()
                 && node.archiver().is_some()
         };
-        if !primary.accepts_writes() || self.nodes.iter().any(is_other_writer) {
+        if !primary.accepts_writes() {
             return None;
+        }
+        // A second primary of the cluster has a finding and a fix of its own.
+        if let Some(other) = self.nodes.iter().find(|node| is_other_writer(node)) {
+            let stop = PowerAction::Stop.command_for(other.name.clone());
+            let effect = format!(
+                "keeps the restored copy {} from writing to the same archive",
+                other.name
+            );
+            return other.is_restored.then(|| Step::with_warning(stop, &effect));
         }
 
         if let Some(id) = self.foreign_archive_timeline() {
@@ -344,6 +357,10 @@ impl Model<'_> {
             "discards that whole transaction on the subscriber",
         ))
     }
+}
+
+fn has_unknown_error(finding: &Finding) -> bool {
+    matches!(finding.cause, Cause::Logged(error) if error.known().is_none())
 }
 
 fn follow_step(standby: &Node, upstream: &Node) -> Step {

@@ -50,6 +50,10 @@ impl Model<'_> {
             diagnosis.lab_command = Some(PatroniCommand::Patroni(ServiceAction::Kill, name.clone()).into());
         }
 
+        if let Some(warning) = self.warn_of_rewind_at_start(finding, &patroni.keys.config) {
+            diagnosis.explanation.insert_str(0, &warning);
+        }
+
         let is_repaired_by_patroni = matches!(
             finding.symptom,
             Symptom::Down | Symptom::Diverged | Symptom::SecondPrimary
@@ -68,6 +72,23 @@ impl Model<'_> {
         } else if finding.symptom == Symptom::Down && finding.cause != Cause::Patroni {
             diagnosis.explanation += " Patroni is running there and is trying to start it again.";
         }
+    }
+
+    /// What is lost when Patroni runs again on a former leader, because it then makes that node a standby.
+    fn warn_of_rewind_at_start(self, finding: &Finding, config: &DynamicConfig) -> Option<String> {
+        let node = finding.node;
+        let is_away = matches!(finding.symptom, Symptom::Down | Symptom::Frozen | Symptom::NoPatroni);
+        let is_former_leader = node.is_primary() && self.primary.as_ref().is_some_and(|leader| *leader != node.name);
+        if !is_away || !is_former_leader || config.uses_pg_rewind == Some(false) {
+            return None;
+        }
+
+        let name = &node.name;
+        Some(format!(
+            "Once it runs, Patroni will rewind {name}, which discards any rows that only {name} has. To keep them, first \
+             run `{}` in its shell. ",
+            save_command(node)
+        ))
     }
 
     /// Whether a node's rule names something that Patroni never would.

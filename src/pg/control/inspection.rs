@@ -107,31 +107,6 @@ impl Control {
         .await
     }
 
-    /// Opens a new connection, unless one has worked since the server last read its files. An error in `pg_hba.conf`
-    /// doesn't show in the sessions that are open.
-    pub async fn check_login(&self) -> Result<(), ControlError> {
-        let session = self.session().await?;
-        let loaded_at = session.cache().loaded.as_ref().map(|(at, _)| *at);
-        if session.cache().login_checked_for != loaded_at {
-            // The server logs each refusal, and only a reload changes `pg_hba.conf`.
-            let refusal = session.cache().login_refusal.clone();
-            if let Some((at, error)) = refusal
-                && at == loaded_at
-            {
-                return Err(error);
-            }
-
-            if let Err(error) = self.with_dedicated_session(self.deadline, async |_| Ok(())).await {
-                if error.to_string().contains("pg_hba.conf") {
-                    session.cache().login_refusal = Some((loaded_at, error.clone()));
-                }
-                return Err(error);
-            }
-            session.cache().login_checked_for = loaded_at;
-        }
-        Ok(())
-    }
-
     /// Reads one of the server's subscriptions; None if it is gone. `waits` are those of [`Self::inspect`].
     pub async fn inspect_subscription(
         &self,

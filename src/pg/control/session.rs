@@ -15,6 +15,8 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
+use super::file_edits::FileHistory;
+use super::login_probe::LoginProbe;
 use crate::connect::PgConnection;
 use crate::secret::Secret;
 use crate::sql;
@@ -35,10 +37,8 @@ pub(super) struct SampleCache {
     pub(super) identity: Option<ServerIdentity>,
     /// When the server had last read its files, and what they said.
     pub(super) loaded: Option<(SystemTime, LoadedSettings)>,
-    /// The time of the last such reading after which a new connection has worked.
-    pub(super) login_checked_for: Option<SystemTime>,
-    /// The time of the last such reading after which `pg_hba.conf` has refused a new connection, and that error.
-    pub(super) login_refusal: Option<(Option<SystemTime>, ControlError)>,
+    pub(super) login_probe: Option<LoginProbe>,
+    pub(super) files: Option<FileHistory>,
     /// The timeline that the server last wrote, and where that forked off.
     pub(super) fork: Option<(u32, Option<Lsn>)>,
     pub(super) names: SenderNames,

@@ -244,6 +244,8 @@ cases! {
         let connect = "shell s1 for n in $(seq 40); do pg_isready -q || break; sleep 1; done";
         run(&["shell s1 rm $PGDATA/postmaster.pid", connect, connect])
     };
+    // Without its other files, the server might crash before a login fails.
+    data_directory_emptied: "data-directory-emptied" on "s1", run(&["shell s1 rm $PGDATA/global/pg_filenode.map"]);
     other_version: "other-version" on "s1", break_start("echo 12 > PG_VERSION");
     hot_standby_off: "hot-standby-off" on "s1", append("s1", "hot_standby = off", "pg_ctl restart");
     still_recovering: "still-recovering" on "s1",

@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use replab_model::Lab;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::{Lab, Model};
 
 use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::known_errors::WRITE_WAL;
 use super::steps::{Step, append, assert_works, check, play, reload, run, steps, subscribe, type_in};
 use super::{findings, until_cause, until_healthy};
-use crate::support::harness::Harness;
-use crate::support::journal::{HasJournal as _, finding};
+use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, finding, result_of};
 
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
 const OPEN_TRANSACTION: &str = "sql p:open BEGIN; SELECT txid_current()";
@@ -92,6 +92,10 @@ cases! {
     query_holds_up_replay [as_processes: Short]: ("s1", Symptom::NotReplaying, "recovery-conflict"), fault_of(STALE_REPLICA, "recovery-conflict");
     reloaded_hba_file_refuses_only_new_connections: ("p", Symptom::NoLogin, "hba-no-entry-for-clients"),
         run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    standby_follows_the_old_primary [as_processes: Short]: ("s2", Symptom::FollowsRival, "upstream-is-rival"),
+        run(&["kill p", "promote s1", "start p"]);
+    edit_is_not_reloaded [as_processes: Short]: ("p", Symptom::NotInForce, "not-reloaded"),
+        append("p", "work_mem = 7MB", "true");
     lock_holds_up_replay [in_docker_18: Extended]: ("s1", Symptom::NotReplaying, "recovery-conflict"),
         conflict("READ COMMITTED", &["sql p ALTER TABLE public.stock ADD note text"]);
     standby_streams_from_itself [in_docker_18: Extended]: ("s1", Symptom::NotConnected, "streams-from-itself"), steps([
@@ -600,5 +604,65 @@ async fn open_transaction_on_the_primary_is_not_blamed_on_a_standby(mut harness:
         "t"
     );
     assert_eq!(findings(&harness.session.lab, "p"), []);
+    harness.close().await;
+}
+
+everywhere! { WriterPlan::default();
+    new_connections_fail_for_an_unknown_reason_without_a_reload;
+    emptied_standby_is_repaired_by_the_advice;
+    standby_that_crashes_without_its_data_is_repaired_by_the_advice;
+    diverged_standby_of_a_rival_is_not_reported_as_streaming;
+}
+
+async fn new_connections_fail_for_an_unknown_reason_without_a_reload(mut harness: Harness) {
+    harness.psql("p", "ALTER ROLE replab NOLOGIN").await;
+    assert_eq!(
+        until_cause(&mut harness, "p", "other-error").await.state,
+        Symptom::NoLogin.word()
+    );
+    harness.close().await;
+}
+
+async fn emptied_standby_is_repaired_by_the_advice(mut harness: Harness) {
+    harness.command("shell s1 rm -rf $PGDATA/*").await;
+    follow_advice_to_repair_s1(harness).await;
+}
+
+/// If the server has crashed, the first advice is to start it, which fails.
+async fn follow_advice_to_repair_s1(mut harness: Harness) {
+    loop {
+        let advice = harness.until("advice", |model| model.advice().first().cloned()).await;
+        if harness.try_command(&advice.to_string()).await.is_ok() {
+            break;
+        }
+    }
+    until_healthy(&mut harness, "s1").await;
+    assert_works(&mut harness, "s1", 1).await;
+    harness.close().await;
+}
+
+async fn standby_that_crashes_without_its_data_is_repaired_by_the_advice(mut harness: Harness) {
+    harness.command("shell s1 rm -rf $PGDATA/*").await;
+    harness.psql("p", "SELECT pg_switch_wal()").await;
+    let is_down = |model: Model| model.node(&name("s1")).unwrap().is_down();
+    harness.until_true("the crash", is_down).await;
+    follow_advice_to_repair_s1(harness).await;
+}
+
+async fn diverged_standby_of_a_rival_is_not_reported_as_streaming(mut harness: Harness) {
+    play(&mut harness, run(&["kill p", "promote s1", "start p"])).await;
+    harness.psql("p", "CREATE TABLE public.only_on_p ()").await;
+    harness
+        .until_psql("s2", "SELECT to_regclass('public.only_on_p') IS NOT NULL", "t")
+        .await;
+    until_cause(&mut harness, "s2", "upstream-is-rival").await;
+    let lags = harness.model().lags();
+    assert!(lags.iter().all(|status| status.behind.is_none()), "{lags:?}");
+
+    harness.command("follow s2 s1").await;
+    harness.assert_entry(result_of("follow s2 s1"), Tone::Warn);
+    let diverged = EntryKind::Diverged(name("s2"));
+    harness.until_entry(diverged.clone(), Tone::Bad).await;
+    harness.assert_mentions_in(&diverged, "follow s1");
     harness.close().await;
 }

@@ -210,6 +210,12 @@ async fn asynchronous_failover_loses_writes(lab: &mut Harness) {
     run_all(lab, &["kill p", "lease skip"]).await;
     until_failed_over(lab).await;
     assert!(count_lost_soundly(lab).await >= 90);
+
+    // Starting p lets Patroni discard the only copy of those writes, so the advice begins with a way to save them.
+    let diagnosis = until_cause(lab, "p", "killed").await;
+    assert_eq!(diagnosis.lab_command, Some("start p".parse().unwrap()));
+    let save = diagnosis.explanation.split('`').nth(1).unwrap();
+    shell(lab, "p", &format!("{save} && ls ~/old.*/*/PG_VERSION")).await;
 }
 
 async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {

@@ -24,12 +24,32 @@ pub struct Inspection {
     /// The enabled subscriptions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions: Vec<SubscriptionProgress>,
-    /// Why a new connection has failed since the last reload, while the open ones still work.
+    /// Why the last new connection has failed, while the open ones still work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_error: Option<String>,
+    /// Whether the attempt before that has failed too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_login_error_repeated: bool,
     /// The first few lines of the configuration files that would make a start fail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub config_errors: Vec<String>,
+    /// The first few edits of those files that aren't in force.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unapplied_edits: Vec<UnappliedEdit>,
+}
+
+/// A valid change to a configuration file that has no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnappliedEdit {
+    pub reason: UnappliedReason,
+    /// Its position, its setting, and what it is waiting for or overridden by.
+    pub description: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnappliedReason {
+    NotReloaded,
+    Overridden,
 }
 
 impl Inspection {

@@ -2,7 +2,7 @@
 //! `status`, which compares each standby with its own upstream, as `pg_stat_replication` does.
 
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
-use crate::{Lsn, Model, Node};
+use crate::{Group, Lsn, Model, Node};
 
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
@@ -40,14 +40,34 @@ impl StandbyStatus {
     }
 }
 
+impl Group {
+    /// The second primary from which a standby gets its WAL, directly or through other standbys.
+    pub(crate) fn rival_followed_by(&self, standby: &Node) -> Option<&Node> {
+        let upstreams = std::iter::successors(self.upstream_of(standby), |node| self.upstream_of(node));
+        let source = upstreams.take(self.nodes.len()).find(|node| !node.is_standby())?;
+        self.rival_primaries().find(|rival| rival.name == source.name)
+    }
+}
+
 impl Model<'_> {
     /// [`Self::lag_of`] every node that has an upstream and isn't a primary.
     pub fn lags(self) -> Vec<StandbyStatus> {
         self.nodes
             .iter()
             .filter(|n| n.upstream.is_some() && !n.is_primary())
-            .map(|n| self.lag_of(n))
+            .map(|n| self.lag_behind_primary(n))
             .collect()
+    }
+
+    /// How far a standby of a rival is behind the lab's primary is unknown, however well it keeps up with that rival.
+    fn lag_behind_primary(self, node: &Node) -> StandbyStatus {
+        let mut status = self.lag_of(node);
+        if self.rival_followed_by(node).is_some() {
+            status.behind = None;
+            status.lag_us = None;
+            status.idle = false;
+        }
+        status
     }
 
     /// `standbys` are this group's [`Self::lags`].

@@ -112,7 +112,7 @@ symptoms! {
         summary: "{node} is refusing new connections",
         end: None,
         inspect: "grep -v '^#' $PGDATA/pg_hba.conf",
-        when: "it has been refusing new connections since a reload, but existing ones still work",
+        when: "new connections fail, although existing ones still work. The lab tries one after each reload, and every 10 s",
     }
     SecondPrimary = "second primary" {
         level: Problem,
@@ -131,6 +131,15 @@ symptoms! {
         end: None,
         inspect: SHOW_TIMELINE,
         when: "a standby's history has diverged from its upstream's",
+    }
+    FollowsRival = "follows rival" {
+        level: Problem,
+        questions: &[Replay],
+        grace_ms: CONFIRMED_MS,
+        summary: "{node} is following the wrong primary",
+        end: None,
+        inspect: SHOW_SENDER,
+        when: "a standby is streaming from a second primary, and so gets none of the writes on the lab's primary",
     }
     NotConnected = "not connected" {
         level: Problem,
@@ -555,6 +564,15 @@ symptoms! {
         end: None,
         inspect: r#"psql -c "SELECT sourcefile, sourceline, name, error FROM pg_file_settings WHERE error IS NOT NULL""#,
         when: "`pg_file_settings` shows an invalid line, which usually makes the next start fail",
+    }
+    NotInForce = "not in force" {
+        level: Warning,
+        questions: &[Progress],
+        grace_ms: RETRIED_MS,
+        summary: "an edit of {node}'s files isn't in force",
+        end: Some("the edit of {node}'s files is no longer waiting to take effect"),
+        inspect: r#"psql -c "SELECT pg_conf_load_time()" -c "SELECT sourcefile, sourceline, name FROM pg_file_settings WHERE NOT applied"; ls -l $PGDATA/*.conf"#,
+        when: "a configuration file has changed since the last reload, or something overrides a line that was added while the server was running",
     }
     SubscriptionLoop = "subscription loop" {
         level: Warning,

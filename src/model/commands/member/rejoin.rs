@@ -146,7 +146,9 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
             Symptom::NotConnected,
             Symptom::NotReplaying,
         ];
-        OF_REPLICATION.contains(&finding.symptom) && model.needs_badge(finding)
+        let is_of_no_use = matches!(finding.symptom, Symptom::NoLogin | Symptom::FollowsRival)
+            && model.shared.rules.rejoins_streaming_standbys_that_are_of_no_use();
+        (OF_REPLICATION.contains(&finding.symptom) || is_of_no_use) && model.needs_badge(finding)
     };
     let is_broken = model.findings_of(node).iter().any(breaks_it);
     let healthy =

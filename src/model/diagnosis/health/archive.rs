@@ -184,6 +184,12 @@ impl<'a> Model<'a> {
                 CauseName::ArchiveModeOff,
                 "The primary has archive_mode = off, so its WAL never reached the archive.".to_owned(),
             ),
+            None if self.has_lost_writes_in_last_promotion() => (
+                CauseName::LostInFailover,
+                "A failover has lost writes, and a restore follows only one side of the fork. The result of `restore` \
+                 in the journal says how to follow the other."
+                    .to_owned(),
+            ),
             None => (
                 CauseName::NotArchived,
                 "Recovery stopped at the end of the WAL in the archive. A segment is archived only when it is full, or \

@@ -1,8 +1,9 @@
 //! Is a safeguard switched off, so that nothing fails until the next restart or failover?
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::RuleCommand;
+use crate::cluster::command::{RuleCommand, ShellLine};
 use crate::cluster::failover::carried_rule;
+use crate::cluster::nodes::inspection::UnappliedReason;
 use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::symptom::Symptom;
@@ -17,6 +18,7 @@ impl<'a> Model<'a> {
         };
         add(Symptom::PendingRestart, Subject::Node, self.pending_restart(node));
         add(Symptom::ConfigError, Subject::Node, config_errors(node));
+        add(Symptom::NotInForce, Subject::Node, unapplied_edits(node));
         add(Symptom::RuleIgnored, Subject::Node, self.rule_on_standby(node));
 
         let is_primary = self.primary.as_ref() == Some(&node.name) && node.accepts_writes();
@@ -185,7 +187,8 @@ fn weak_commit_level(primary: &Node) -> Option<Diagnosis> {
     }
 
     let text = "At this level, a commit doesn't wait for any standby, so a failover can lose it. Only sessions that \
-                choose a stronger level, as the lab's clients can, are protected. Set synchronous_commit to on.";
+                choose a stronger level are protected. Set synchronous_commit to on. The lab's clients always choose their \
+                own level, which the `commit` command changes.";
     Some(explained(CauseName::SynchronousCommitOff, text).with_evidence([format!("synchronous_commit = {level}")]))
 }
 
@@ -198,6 +201,24 @@ fn config_errors(node: &Node) -> Option<Diagnosis> {
     let text = "A reload keeps the old value, and logs what is wrong, but the next start is likely to fail. Correct the line, \
                 and reload.";
     Some(explained(CauseName::ConfigError, text).with_evidence(errors))
+}
+
+fn unapplied_edits(node: &Node) -> Option<Diagnosis> {
+    let edits = &node.inspections()?.last.unapplied_edits;
+    let evidence = edits.iter().map(|edit| &edit.description);
+    if edits.iter().any(|edit| edit.reason == UnappliedReason::NotReloaded) {
+        let text = "Its files have changed, but a server only reads them when it starts or is told to reload. Some settings \
+                    then still need a restart.";
+        return Some(Diagnosis {
+            fix: vec![ShellLine::new(&node.name, "pg_ctl reload")],
+            ..explained(CauseName::NotReloaded, text).with_evidence(evidence)
+        });
+    }
+
+    let text = "Another value takes precedence, so no reload will apply the edit. A later line overrides an earlier one, \
+                and postgresql.auto.conf, which ALTER SYSTEM and the lab's commands write, overrides postgresql.conf. Change \
+                the line that wins, or remove it with ALTER SYSTEM RESET. Nothing overrides the command line.";
+    (!edits.is_empty()).then(|| explained(CauseName::SettingOverridden, text).with_evidence(evidence))
 }
 
 fn missing_hint_logging(primary: &Node) -> Option<Diagnosis> {

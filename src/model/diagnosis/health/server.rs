@@ -27,11 +27,11 @@ pub(super) fn check_inspections<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>
     }
 }
 
-/// Finds a server that refuses new connections for a reason that won't pass by itself.
+/// Finds a server that refuses new connections for a reason that won't pass by itself. An unknown error must recur.
 pub(super) fn check_logins<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
     if let Some(inspections) = node.inspections()
         && let Some(why) = &inspections.last.login_error
-        && find_client_error(why).is_some_and(|known| !known.may_pass)
+        && find_client_error(why).map_or(inspections.last.is_login_error_repeated, |known| !known.may_pass)
     {
         found.push(Finding::new(node, Symptom::NoLogin, Cause::ClientError(why)));
     }

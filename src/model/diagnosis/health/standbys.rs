@@ -36,7 +36,7 @@ impl<'a> Model<'a> {
     pub(super) fn check_standby(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut symptoms = Vec::new();
         if node.is_standby() {
-            symptoms.extend(self.stream_problem(node));
+            symptoms.extend(self.stream_problem(node).or_else(|| self.rival_problem(node)));
             symptoms.extend(self.replay_problem(node));
             if symptoms.is_empty() {
                 symptoms.extend(self.lag_warning(node));
@@ -100,6 +100,23 @@ impl<'a> Model<'a> {
             (cause, _) => cause,
         };
         Some((Symptom::NotConnected, cause))
+    }
+
+    /// The problem of a standby that is streaming, but gets none of the clients' writes.
+    fn rival_problem(self, node: &'a Node) -> Option<(Symptom, Cause<'a>)> {
+        let rival = &self.rival_followed_by(node)?.name;
+        let primary = self.primary.as_ref()?;
+        if let Some(command) = self.command_changing(node) {
+            return Some((Symptom::FollowsRival, Cause::Command(command)));
+        }
+
+        let text = format!(
+            "Its WAL comes from {rival}, but the lab's primary is {primary}, so it gets none of the writes made there. \
+             Once it has replayed anything that {primary} lacks, it must be rewound like {rival} itself."
+        );
+        let evidence = format!("{rival} and {primary} are both primaries");
+        let diagnosis = explained(CauseName::UpstreamIsRival, text).with_evidence([evidence]);
+        Some((Symptom::FollowsRival, diagnosis.into()))
     }
 
     /// Whether a standby's upstreams stream from each other, so that no WAL of a primary reaches it.

@@ -643,6 +643,17 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
+        name: CauseName::DataDirectoryEmptied,
+        patterns: &[r#"could not open file "global/pg_filenode.map": No such file or directory"#],
+        explanation: "{node}'s data directory was emptied while its server was running. The sessions that are open keep \
+            working for a while, and then the server shuts down. It needs a new copy of another server. Next time, stop it \
+            before you delete its data.",
+        remedy: Remedy::Inspect,
+        commands: &[(Own, "ls -A $PGDATA")],
+        lab_command: REJOIN,
+        ..SERVING
+    },
+    KnownError {
         name: CauseName::ReadOnly,
         patterns: &["in a read-only transaction"],
         explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role. A \

@@ -1,0 +1,94 @@
+//! Checks that a server accepts a new connection. The sessions that are open keep working after many mistakes, such as
+//! a wrong `pg_hba.conf` or a deleted data directory.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use crate::control::{Control, ControlError};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The server logs each refusal, so the interval doubles after one, up to this.
+const MAX_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The attempts to log in since the server last read its files.
+#[derive(Clone, Debug)]
+pub(super) struct LoginProbe {
+    loaded_at: Option<SystemTime>,
+    last_attempt: Instant,
+    /// How many attempts in a row have failed.
+    failures: u32,
+    error: Option<ControlError>,
+}
+
+impl LoginProbe {
+    fn is_due(&self, now: Instant) -> bool {
+        // Only a reload changes `pg_hba.conf`.
+        let needs_reload = |error: &ControlError| error.to_string().contains("pg_hba.conf");
+        if self.error.as_ref().is_some_and(needs_reload) {
+            return false;
+        }
+
+        let doublings = self.failures.saturating_sub(1).min(8);
+        now - self.last_attempt >= MAX_INTERVAL.min(INTERVAL * 2_u32.pow(doublings))
+    }
+}
+
+/// Why new connections fail.
+#[derive(Clone, Debug)]
+pub struct LoginFailure {
+    pub error: ControlError,
+    /// Whether the attempt before it has failed too.
+    pub is_repeated: bool,
+}
+
+impl Control {
+    /// Opens a new connection if one is due: after a reload, and otherwise every ten seconds at most. Returns the
+    /// failure of the last attempt, which may take up to `limit`.
+    ///
+    /// # Errors
+    ///
+    /// If the session of the samples isn't working either.
+    pub async fn check_login(&self, limit: Duration) -> Result<Option<LoginFailure>, ControlError> {
+        let session = self.session().await?;
+        let loaded_at = session.cache().loaded.as_ref().map(|(at, _)| *at);
+        let earlier = session.cache().login_probe.clone();
+        let earlier = earlier.filter(|probe| probe.loaded_at == loaded_at);
+
+        let probe = match earlier {
+            Some(probe) if !probe.is_due(Instant::now()) => probe,
+            earlier => {
+                let error = self.with_dedicated_session(limit, async |_| Ok(())).await.err();
+                let earlier_failures = earlier.map_or(0, |probe| probe.failures);
+                LoginProbe {
+                    loaded_at,
+                    last_attempt: Instant::now(),
+                    failures: if error.is_some() { earlier_failures + 1 } else { 0 },
+                    error,
+                }
+            }
+        };
+
+        session.cache().login_probe = Some(probe.clone());
+        let is_repeated = probe.failures > 1;
+        Ok(probe.error.map(|error| LoginFailure { error, is_repeated }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_are_ten_seconds_apart_and_back_off_after_refusals() {
+        let last_attempt = Instant::now();
+        for (failures, seconds) in [(0, 10), (1, 10), (2, 20), (3, 40), (4, 60), (1_000, 60)] {
+            let probe = LoginProbe {
+                loaded_at: None,
+                last_attempt,
+                failures,
+                error: None,
+            };
+            let is_due_after = |seconds| probe.is_due(last_attempt + Duration::from_secs(seconds));
+            assert!(!is_due_after(seconds - 1) && is_due_after(seconds), "{failures}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! `files` says why a line isn't in force, and only a user's edit gets a warning.
+
+use replab_model::Lab;
+use replab_model::cluster::journal::Tone;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::symptom::Symptom;
+
+use super::{findings, problems, until_cause};
+use crate::support::harness::{Harness, name};
+use crate::support::journal::{HasJournal as _, finding};
+
+everywhere! { WriterPlan::default();
+    each_line_gets_its_true_reason [as_processes: Short, in_docker_18: Extended];
+    edit_that_a_command_of_the_lab_overrides_later_is_no_warning;
+}
+
+/// The remark on the line of p's files that begins like this; None if `files` leaves the line out.
+async fn remark_on(harness: &mut Harness, start: &str) -> Option<String> {
+    harness.command("files p").await;
+    let (_, files) = harness.model().node(&name("p")).unwrap().files.clone().unwrap();
+    let row = files
+        .rows
+        .iter()
+        .find(|row| row[2].as_deref().is_some_and(|text| text.starts_with(start)))?;
+    row[5].clone()
+}
+
+async fn append(harness: &mut Harness, line: &str) {
+    harness
+        .command(&format!("shell p echo \"{line}\" >> $PGDATA/postgresql.conf"))
+        .await;
+}
+
+async fn until_no_finding(harness: &mut Harness) {
+    let has_none = |lab: &Lab| findings(lab, "p").is_empty().then_some(());
+    harness.until_lab("no finding", has_none).await;
+}
+
+async fn each_line_gets_its_true_reason(mut harness: Harness) {
+    harness.command("set work_mem 5MB on p").await;
+    for (line, reason) in [
+        ("synchronous_standby_names = s1", "after a reload"),
+        ("wal_sender_timeout = 61s", "after a reload"),
+        ("max_files_per_process = 999", "after a restart"),
+        ("work_mem = 7MB", "postgresql.auto.conf"),
+        ("port = 1234", "command line"),
+        ("temp_buffers = 8mb", "invalid"),
+    ] {
+        append(&mut harness, line).await;
+        let remark = remark_on(&mut harness, line).await;
+        assert!(
+            remark.as_ref().is_some_and(|text| text.contains(reason)),
+            "{line}: {remark:?}"
+        );
+    }
+
+    // These are other spellings of the values in force.
+    for line in ["max_wal_size = 262144kB", "wal_log_hints = true", "wal_level = LOGICAL"] {
+        append(&mut harness, line).await;
+        assert_eq!(remark_on(&mut harness, line).await.as_deref(), Some(""), "{line}");
+    }
+
+    append(&mut harness, "no_such_setting = 1").await;
+    let remark = remark_on(&mut harness, "wal_sender_timeout = 61s").await;
+    assert!(remark.unwrap().contains("invalid line"));
+    harness.close().await;
+}
+
+async fn edit_that_a_command_of_the_lab_overrides_later_is_no_warning(mut harness: Harness) {
+    append(&mut harness, "synchronous_standby_names = s1").await;
+    until_cause(&mut harness, "p", "not-reloaded").await;
+    assert_eq!(problems(&harness.session.lab, "p"), []);
+    harness.command("shell p pg_ctl reload").await;
+    until_no_finding(&mut harness).await;
+
+    // The next warning takes longer than a false one about the first edit would.
+    harness.command("sync off").await;
+    harness.command("shell s1 echo >> $PGDATA/pg_hba.conf").await;
+    until_cause(&mut harness, "s1", "not-reloaded").await;
+    harness
+        .until_entry(finding("s1", Symptom::NotInForce), Tone::Warn)
+        .await;
+    assert_eq!(findings(&harness.session.lab, "p"), []);
+    assert!(harness.session.lab.mentions("pg_hba.conf"));
+
+    append(&mut harness, "synchronous_standby_names = s2").await;
+    harness.command("shell p pg_ctl reload").await;
+    until_cause(&mut harness, "p", "setting-overridden").await;
+    harness.close().await;
+}
