@@ -110,15 +110,21 @@ impl Inspector {
                     has_large_logical_slot,
                 } => self.inspect(&subscriptions, has_large_logical_slot).await,
             };
+            let login_failure = self.control.check_login(LOGIN_TIMEOUT).await.ok().flatten();
+            let is_refused = login_failure
+                .as_ref()
+                .is_some_and(|failure| !matches!(failure.error, ControlError::Timeout(_)));
             let (mut inspection, lock_wait) = match inspected {
                 Ok(inspected) => inspected,
+                // Both fail on a server that has lost its files, and the refusal says why.
+                Err(_) if is_refused => (Inspection::default(), None),
                 Err(why) => {
                     was_empty = false;
                     self.send(NodeObservation::InspectionFailed(why)).await;
                     continue;
                 }
             };
-            if let Ok(Some(failure)) = self.control.check_login(LOGIN_TIMEOUT).await {
+            if let Some(failure) = login_failure {
                 inspection.login_error = Some(escape_control_chars(&failure.error.to_string()));
                 inspection.is_login_error_repeated = failure.is_repeated;
             }

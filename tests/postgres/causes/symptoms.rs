@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use replab_model::Lab;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::symptom::Symptom;
-use replab_model::{Lab, Model};
 
 use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::known_errors::WRITE_WAL;
@@ -610,7 +610,7 @@ async fn open_transaction_on_the_primary_is_not_blamed_on_a_standby(mut harness:
 everywhere! { WriterPlan::default();
     new_connections_fail_for_an_unknown_reason_without_a_reload;
     emptied_standby_is_repaired_by_the_advice;
-    standby_that_crashes_without_its_data_is_repaired_by_the_advice;
+    emptied_standby_that_has_stopped_streaming_is_repaired_by_the_advice;
     diverged_standby_of_a_rival_is_not_reported_as_streaming;
 }
 
@@ -641,11 +641,9 @@ async fn follow_advice_to_repair_s1(mut harness: Harness) {
     harness.close().await;
 }
 
-async fn standby_that_crashes_without_its_data_is_repaired_by_the_advice(mut harness: Harness) {
+async fn emptied_standby_that_has_stopped_streaming_is_repaired_by_the_advice(mut harness: Harness) {
     harness.command("shell s1 rm -rf $PGDATA/*").await;
     harness.psql("p", "SELECT pg_switch_wal()").await;
-    let is_down = |model: Model| model.node(&name("s1")).unwrap().is_down();
-    harness.until_true("the crash", is_down).await;
     follow_advice_to_repair_s1(harness).await;
 }
 
