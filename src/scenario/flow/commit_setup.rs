@@ -42,6 +42,10 @@ impl CommitSetup {
         self.follows_text = step.is_text();
     }
 
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "any other command may change the rule or add sessions"
+    )]
     fn apply_command(&mut self, command: &Command) {
         match command {
             Command::Rule(RuleCommand::Sync(rule)) => self.rule = self.rule.as_ref().and(Some(rule.clone())),

@@ -25,12 +25,13 @@ pub(super) fn explain(text: &str, error: &ParseCommandError) -> String {
         return format!("this is not a valid command; did you mean `{command}`?");
     }
 
-    match error {
-        ParseCommandError::Verb { verb, near: None } if verb.starts_with("pg_") => {
-            format!("to run a program, write `shell NODE {verb} …`; `replab do help` lists the lab's own commands")
-        }
-        ParseCommandError::Verb { near: None, .. } => format!("{error}; `replab do help` lists the commands"),
-        _ => error.to_string(),
+    let ParseCommandError::Verb { verb, near: None } = error else {
+        return error.to_string();
+    };
+    if verb.starts_with("pg_") {
+        format!("to run a program, write `shell NODE {verb} …`; `replab do help` lists the lab's own commands")
+    } else {
+        format!("{error}; `replab do help` lists the commands")
     }
 }
 
