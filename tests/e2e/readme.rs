@@ -10,6 +10,7 @@ use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::patroni::INSTALLED;
 use crate::support::phrases;
+use crate::support::screen::lab_seconds;
 use crate::support::terminal::Terminal;
 
 const PLAYBACK_GUIDE: &str = "docs/teaching/playback.md";
@@ -188,6 +189,13 @@ fn tutorial_shows_what_it_promises_after_each_key() {
     for row in rows {
         let quoted: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
         let (expected, keys) = quoted.split_last().unwrap();
+        // An estimate is only exact if a sample separates the writes from the fault before them, as it does for a reader.
+        if expected.starts_with('~') {
+            let start = terminal.until("the clock", lab_seconds);
+            terminal.until("some samples", |screen| {
+                (lab_seconds(screen)? > start + 1).then_some(())
+            });
+        }
         terminal.keys(&keys.concat().replace('↑', "\x1b[A").replace('↓', "\x1b[B"));
         terminal.until_text(expected);
     }

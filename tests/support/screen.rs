@@ -128,3 +128,11 @@ pub fn shown_commands(screen: &str) -> Vec<(String, String)> {
     }
     commands
 }
+
+/// The lab's clock in the first line, in seconds.
+pub fn lab_seconds(screen: &str) -> Option<u32> {
+    screen.lines().next()?.split_whitespace().find_map(|word| {
+        let (minutes, seconds) = word.split_once(':')?;
+        Some(minutes.parse::<u32>().ok()? * 60 + seconds.parse::<u32>().ok()?)
+    })
+}

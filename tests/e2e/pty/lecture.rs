@@ -5,7 +5,7 @@ use replab_scenario::course::BUILT_IN;
 use super::leave;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
-use crate::support::screen::text_number;
+use crate::support::screen::{lab_seconds, text_number};
 use crate::support::terminal::Terminal;
 
 const PAGE_DOWN: &str = "\x1b[6~";
@@ -90,14 +90,6 @@ fn page_down_solves_tasks_and_page_up_goes_back() {
     let end = terminal.until("the result", prompt_on);
     assert_eq!(press_until_next_prompt(&mut terminal, PAGE_UP, &end).0, end.0 - 1);
     leave(&env, &mut terminal);
-}
-
-/// The lab's clock in the first line, in seconds.
-fn lab_seconds(screen: &str) -> Option<u32> {
-    screen.lines().next()?.split_whitespace().find_map(|word| {
-        let (minutes, seconds) = word.split_once(':')?;
-        Some(minutes.parse::<u32>().ok()? * 60 + seconds.parse::<u32>().ok()?)
-    })
 }
 
 /// Clients that kept writing would fill the segment in about three minutes.
