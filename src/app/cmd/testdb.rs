@@ -78,7 +78,7 @@ fn describe_unmet_rule(settings: &[(String, String)], topology: &Topology) -> Op
 
     let names = joined(standbys().map(|node| &node.name), ", ");
     Some(format!(
-        "warning: every commit will hang, because synchronous_standby_names needs standbys that this cluster doesn't \
+        "warning: synchronous commits will hang, because synchronous_standby_names needs standbys that this cluster doesn't \
          have. Its standbys are: {}. --standbys N adds s1, s2 and so on",
         if names.is_empty() { "none" } else { &names }
     ))

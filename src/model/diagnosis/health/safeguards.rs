@@ -207,8 +207,8 @@ fn unapplied_edits(node: &Node) -> Option<Diagnosis> {
     let edits = &node.inspections()?.last.unapplied_edits;
     let evidence = edits.iter().map(|edit| &edit.description);
     if edits.iter().any(|edit| edit.reason == UnappliedReason::NotReloaded) {
-        let text = "Its files have changed, but a server only reads them when it starts or is told to reload. Some settings \
-                    then still need a restart.";
+        let text = "Its files have changed, but a server only reads them when it starts or reloads. Check the edit first, \
+                    because a wrong one can block commits or refuse logins. Some settings then still need a restart.";
         return Some(Diagnosis {
             fix: vec![ShellLine::new(&node.name, "pg_ctl reload")],
             ..explained(CauseName::NotReloaded, text).with_evidence(evidence)

@@ -645,9 +645,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: CauseName::DataDirectoryEmptied,
         patterns: &[r#"could not open file "global/pg_filenode.map": No such file or directory"#],
-        explanation: "{node}'s data directory was emptied while its server was running. The sessions that are open keep \
-            working for a while, and then the server shuts down. It needs a new copy of another server. Next time, stop it \
-            before you delete its data.",
+        explanation: "A file that every login needs is missing, as it is when a data directory is emptied while its server \
+            is running. Replacing {node}'s data discards any rows that only it has, so check what is left first. A standby \
+            then needs a new copy, and a primary needs a failover.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "ls -A $PGDATA")],
         lab_command: REJOIN,
