@@ -105,7 +105,7 @@ impl EjectPlan<'_> {
         }
 
         if self.has_subscriptions() {
-            files.push(file("subscribe.sh", 0o755, self.subscribe_script_lines()));
+            files.push(file("subscribe.sh", 0o755, self.render_subscribe_script()));
         }
 
         if self.has_archive() {
@@ -167,33 +167,13 @@ impl EjectPlan<'_> {
             self.major
         );
         for (number, node) in self.topology().nodes.iter().enumerate() {
-            let NodePlan { name, upstream, .. } = node;
-            let image = self.image;
-            let port = PORT + number;
-            let group = self.primary_of(node);
-            let volume = self.volume_path();
-            text += &format!(
-                "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
-                 POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
+            text += &self.render_service(
+                node.name.as_str(),
+                node.upstream.as_ref(),
+                self.primary_of(node),
+                PORT + number,
             );
-            text += &format!("      PGDATA: {volume}/server\n      NAME: {name}\n      GROUP: {group}\n");
-            if let Some(upstream) = upstream {
-                text += &format!("      UPSTREAM: {upstream}\n");
-            }
-
-            text += "    entrypoint: [\"/setup/start.sh\"]\n";
-            text += &format!("    volumes:\n      - {name}-data:{volume}\n      - cluster:/cluster\n");
-            if self.has_archive() {
-                text += "      - store:/store\n";
-            }
-
-            // A mounted file would keep its old text if an editor replaced it. Without `z`, SELinux denies access.
-            text += "      - .:/setup:ro,z\n";
-            if upstream.is_none() {
-                text += "      - ./primary.sh:/docker-entrypoint-initdb.d/primary.sh:ro,z\n";
-            }
-
-            text += "    healthcheck:\n      test: [\"CMD\", \"/setup/health.sh\"]\n      interval: 2s\n      start_period: 1m\n\n";
+            text += "\n";
         }
 
         if self.has_archive() {
@@ -211,6 +191,34 @@ impl EjectPlan<'_> {
             text += &format!("  {}-data:\n", node.name);
         }
         text
+    }
+
+    /// The Compose service for a server of the group whose first primary is `group`.
+    fn render_service(&self, name: &str, upstream: Option<&NodeName>, group: &NodeName, port: usize) -> String {
+        let image = self.image;
+        let volume = self.volume_path();
+        let mut text = format!(
+            "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
+             POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
+        );
+        text += &format!("      PGDATA: {volume}/server\n      NAME: {name}\n      GROUP: {group}\n");
+        if let Some(upstream) = upstream {
+            text += &format!("      UPSTREAM: {upstream}\n");
+        }
+
+        text += "    entrypoint: [\"/setup/start.sh\"]\n";
+        text += &format!("    volumes:\n      - {name}-data:{volume}\n      - cluster:/cluster\n");
+        if self.has_archive() {
+            text += "      - store:/store\n";
+        }
+
+        // A mounted file would keep its old text if an editor replaced it. Without `z`, SELinux denies access.
+        text += "      - .:/setup:ro,z\n";
+        if upstream.is_none() {
+            text += "      - ./primary.sh:/docker-entrypoint-initdb.d/primary.sh:ro,z\n";
+        }
+
+        text + "    healthcheck:\n      test: [\"CMD\", \"/setup/health.sh\"]\n      interval: 2s\n      start_period: 1m\n"
     }
 
     /// The Compose service for a restored copy. Its profile keeps it from starting with the others. Its data is in the
@@ -244,12 +252,16 @@ impl EjectPlan<'_> {
         })
     }
 
-    fn subscribe_script_lines(&self) -> String {
-        let publish = self.topology().primaries().map(|name| format!("publish {name}\n"));
-        let subscribe = self
-            .subscription_pairs()
-            .map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
-        include_str!("assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
+    fn render_subscribe_script(&self) -> String {
+        let groups: Vec<&str> = self.topology().primaries().map(NodeName::as_str).collect();
+        let mut subscriptions = String::new();
+        for (from, to, origin) in self.subscription_pairs() {
+            subscriptions += &format!("  $1 {from} {to} {origin}\n");
+        }
+
+        include_str!("assets/eject/subscribe.sh")
+            .replace("{groups}", &groups.join(" "))
+            .replace("{subscriptions}", &subscriptions)
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod everyday;
+mod primaries;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

@@ -6,6 +6,10 @@ use replab_model::vocabulary::text::quote_conf_value;
 
 use super::{EjectPlan, PORT};
 
+/// Comes first in each section that changes the primary.
+const SUBSCRIPTIONS_NOTE: &str = "**These steps break the subscriptions, and the primaries' rows will differ** until you \
+                                  have followed \"Repair the subscriptions\".\n\n";
+
 impl EjectPlan<'_> {
     /// The sections about the rule and about failovers; None if the first primary has no standby.
     fn failover_instructions(&self) -> Option<String> {
@@ -42,7 +46,14 @@ impl EjectPlan<'_> {
         } else {
             ""
         };
+        let (subscriptions_note, repair_step) = if self.has_subscriptions() {
+            (SUBSCRIPTIONS_NOTE, "Follow \"Repair the subscriptions\". ")
+        } else {
+            ("", "")
+        };
         let text = include_str!("../assets/eject/failover.md")
+            .replace("{subscriptions_note}", subscriptions_note)
+            .replace("{repair_step}", repair_step)
             .replace("{archive_note}", archive_note)
             .replace("{standby}", successor.as_str())
             .replace("{standbys}", &standbys.join(" "))
@@ -52,6 +63,21 @@ impl EjectPlan<'_> {
                 "{rule}",
                 &escape_for_double_quotes(&quote_conf_value(&rule.to_setting_value())),
             );
+        Some(text)
+    }
+
+    /// How to add a standby to the first primary, under a name and on a port that are still free.
+    fn add_standby_instructions(&self) -> Option<String> {
+        let primary = self.topology().primary()?;
+        let nodes = &self.topology().nodes;
+        let name = (1..=nodes.len() + 1)
+            .map(|number| format!("s{number}"))
+            .find(|name| nodes.iter().all(|node| node.name.as_str() != name))?;
+        let service = self.render_service(&name, Some(primary), primary, self.restored_copy_port() + 1);
+
+        let text = include_str!("../assets/eject/add-standby.md")
+            .replace("{name}", &name)
+            .replace("{service}", &service);
         Some(text)
     }
 
@@ -113,12 +139,11 @@ impl EjectPlan<'_> {
         }
 
         text += include_str!("../assets/eject/settings.md");
+        text.extend(self.add_standby_instructions());
         text.extend(self.failover_instructions());
         text += include_str!("../assets/eject/trouble.md");
         if self.has_subscriptions() {
-            text += "\n## Subscriptions\n\nSubscriptions don't follow a promotion, so recreate them, and compare the primaries' rows. \
-                     After you change `replicator`'s password on all primaries, put it into each subscription with \
-                     `ALTER SUBSCRIPTION … CONNECTION`.\n";
+            text += include_str!("../assets/eject/subscriptions.md");
             text += &self.add_table_instructions();
         }
 

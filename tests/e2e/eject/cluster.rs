@@ -23,7 +23,7 @@ impl<'a> Cluster<'a> {
             dir,
             docker_config: compose_config(),
         };
-        cluster.run("sed -i.old -E 's/127.0.0.1:[0-9]+:/127.0.0.1::/' compose.yaml");
+        cluster.free_ports();
         cluster
     }
 
@@ -55,6 +55,20 @@ impl<'a> Cluster<'a> {
 
     fn readme(&self) -> String {
         std::fs::read_to_string(self.dir.join("README.md")).unwrap()
+    }
+
+    /// Pastes the README's YAML into `compose.yaml`, below the line `services:`.
+    pub fn paste_service_from_readme(&self) {
+        let readme = self.readme();
+        let service = readme.split("```").nth(1).unwrap().strip_prefix("yaml\n").unwrap();
+        let path = self.dir.join("compose.yaml");
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, text.replace("services:\n", &format!("services:\n{service}"))).unwrap();
+        self.free_ports();
+    }
+
+    fn free_ports(&self) {
+        self.run("sed -i.old -E 's/127.0.0.1:[0-9]+:/127.0.0.1::/' compose.yaml");
     }
 
     /// Types the README's command that contains this text.

@@ -88,6 +88,12 @@ fn the_readmes_commands_work() {
     site.check("s1", 1);
     site.follow::<2>("Fail back");
     site.check("p", 1);
+
+    site.cluster.paste_service_from_readme();
+    site.follow::<1>("Add a standby");
+    site.cluster.until_status("s3", "(healthy)");
+    site.cluster.until("s3", "SELECT note FROM notes", "hello");
+    site.cluster.until("s3", "SHOW work_mem", "16MB");
 }
 
 #[lab_test(extended, servers = DOCKER_LAB_SERVERS)]
