@@ -559,6 +559,8 @@ ORDER BY name
   FROM unnest(ARRAY[current_setting('config_file'), 'postgresql.auto.conf', current_setting('hba_file')]) AS path
   WHERE (pg_stat_file(path, true)).modification > pg_conf_load_time()
   \g (tuples_only=on)
+\else
+  \echo 'Edits that have not been reloaded are not checked, because that needs a superuser.'
 \endif
 
 \if :checks_has_backups
