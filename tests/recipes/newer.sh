@@ -20,3 +20,11 @@ done
 stop_writer
 for host in a b; do gives $host "SELECT count(*) FROM orders WHERE item LIKE 'from%'" 4; done
 has_same_orders a b
+
+# The step that failover-slot's text names.
+ctl a stop
+ctl a1 promote
+sql b "ALTER SUBSCRIPTION a_to_b CONNECTION 'host=127.0.0.1 port=$PORT_a1 dbname=postgres user=replicator password=secret'"
+order a1 'after the failover'
+has_orders b '*after the failover*'
+has_same_orders a1 b

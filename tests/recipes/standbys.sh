@@ -52,3 +52,10 @@ order s1 late
 has_orders p '* late'
 shows delayed-standby '[1-9]*'
 has_orders s2 '* first on s1'
+
+# What its text warns of: s2 doesn't reconnect while it has WAL to replay, and a promotion replays that WAL.
+ctl s1 restart
+gives s1 'SELECT application_name FROM pg_stat_replication' p
+gives s2 "SELECT wait_event FROM pg_stat_activity WHERE backend_type IN ('startup', 'walreceiver')" RecoveryApplyDelay
+ctl s2 promote
+has_orders s2 '* late'
