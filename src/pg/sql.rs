@@ -161,9 +161,9 @@ WITH RECURSIVE waits AS MATERIALIZED (
     SELECT holder, count(*) AS waiting, bool_or(a.usename = 'replab_writer') IS TRUE AS blocks_clients
     FROM behind LEFT JOIN pg_stat_activity a USING (pid) GROUP BY holder
 )
-SELECT waiting, w.relation, (SELECT datname::text FROM pg_database WHERE oid = w.database),
-    holder, coalesce(h.application_name, ''), left(coalesce(h.query, ''), 120),
-    coalesce(date_part('epoch', clock_timestamp() - h.xact_start), 0)::bigint
+SELECT waiting, w.relation, (SELECT datname::text FROM pg_database WHERE oid = w.database) AS datname,
+    holder, coalesce(h.application_name, '') AS application_name, left(coalesce(h.query, ''), 120) AS query,
+    coalesce(date_part('epoch', clock_timestamp() - h.xact_start), 0)::bigint AS open_s
 FROM holders JOIN waits w ON w.blocker = holder LEFT JOIN pg_stat_get_activity(NULL) h ON h.pid = holder
 WHERE h.wait_event IS DISTINCT FROM 'SyncRep'
 ORDER BY blocks_clients DESC, waiting DESC, w.waitstart LIMIT 1";

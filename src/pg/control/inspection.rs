@@ -7,10 +7,12 @@ use replab_model::cluster::nodes::inspection::{
 use replab_model::cluster::nodes::sample::LockWait;
 use replab_model::cluster::nodes::setup::SampledSubscription;
 use replab_model::escape_control_chars;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 
-use crate::control::record::{RecordFields, sanitized_statement};
+use crate::control::record::sanitized_statement;
 use crate::control::sample::{column_value, lsn_column, parse_array_column, sanitized_column};
 use crate::control::session::ControlSession;
 use crate::control::{Control, ControlError};
@@ -37,7 +39,7 @@ impl Control {
         let row = self
             .with_shared_session(async |session| read_waits(session).await)
             .await?;
-        let mut xmin_holders = parse_array_column(&row, 1, parse_xmin_holder)?;
+        let mut xmin_holders = parse_array_column(&row, "xmin_holders", parse_xmin_holder)?;
         xmin_holders.retain(|holder| holder.age >= OLD_XMIN_AGE);
         let inspection = Inspection {
             waits: waits_in(&row)?,
@@ -45,7 +47,7 @@ impl Control {
             ..Inspection::default()
         };
 
-        let has_lock_waits: bool = column_value(&row, 2)?;
+        let has_lock_waits: bool = column_value(&row, "has_lock_waits")?;
         let lock_wait = if has_lock_waits {
             self.read_lock_wait().await?
         } else {
@@ -58,17 +60,17 @@ impl Control {
         let Some(row) = self.query_optional_row(sql::LOCKED).await? else {
             return Ok(None);
         };
-        let table = match column_value(&row, 1)? {
-            Some(oid) => self.name_table(oid, column_value(&row, 2)?).await?,
+        let table = match column_value(&row, "relation")? {
+            Some(oid) => self.name_table(oid, column_value(&row, "datname")?).await?,
             None => "a row".to_owned(),
         };
         Ok(Some(LockWait {
-            waiting: column_value::<i64>(&row, 0)?.cast_unsigned(),
+            waiting: column_value::<i64>(&row, "waiting")?.cast_unsigned(),
             table,
-            pid: column_value(&row, 3)?,
-            holder: sanitized_column(&row, 4)?,
-            query: sanitized_statement(column_value(&row, 5)?),
-            open_s: column_value::<i64>(&row, 6)?.cast_unsigned(),
+            pid: column_value(&row, "holder")?,
+            holder: sanitized_column(&row, "application_name")?,
+            query: sanitized_statement(column_value(&row, "query")?),
+            open_s: column_value::<i64>(&row, "open_s")?.cast_unsigned(),
         }))
     }
 
@@ -92,9 +94,9 @@ impl Control {
             return Ok(None);
         };
         Ok(Some(Session {
-            pid: column_value(&row, 0)?,
-            query: sanitized_statement(column_value(&row, 1)?),
-            open_s: column_value::<i64>(&row, 2)?.unsigned_abs(),
+            pid: column_value(&row, "pid")?,
+            query: sanitized_statement(column_value(&row, "query")?),
+            open_s: column_value::<i64>(&row, "open_s")?.unsigned_abs(),
             is_committing: false,
         }))
     }
@@ -121,26 +123,26 @@ impl Control {
             return Ok(None);
         };
 
-        let workers: Vec<i32> = column_value(&row, 3)?;
+        let workers: Vec<i32> = column_value(&row, "workers")?;
         let of_workers = waits.iter().filter(|wait| workers.contains(&wait.pid));
         let progress = SubscriptionProgress {
             name: subscription.name.clone(),
             database: subscription.database.clone(),
-            received: lsn_column(&row, 4)?,
-            silent_ms: column_value::<Option<i64>>(&row, 5)?.map(|ms| u64::try_from(ms).unwrap_or(0)),
-            uncopied: Tables::new(sanitized(column_value(&row, 7)?)),
-            forwardable_tables: sanitized(column_value(&row, 9)?),
-            copied_bytes: column_value::<i64>(&row, 8)?.cast_unsigned(),
+            received: lsn_column(&row, "received")?,
+            silent_ms: column_value::<Option<i64>>(&row, "silent_ms")?.map(|ms| u64::try_from(ms).unwrap_or(0)),
+            uncopied: Tables::new(sanitized(column_value(&row, "uncopied")?)),
+            forwardable_tables: sanitized(column_value(&row, "forwardable_tables")?),
+            copied_bytes: column_value::<i64>(&row, "copied_bytes")?.cast_unsigned(),
             waits: of_workers.cloned().collect(),
             publisher: None,
             error: None,
         };
         Ok(Some(SubscriptionReading {
             progress,
-            publications: column_value(&row, 0)?,
-            slot: column_value(&row, 1)?,
-            copy_prefix: column_value(&row, 2)?,
-            tables: column_value(&row, 6)?,
+            publications: column_value(&row, "publications")?,
+            slot: column_value(&row, "slot")?,
+            copy_prefix: column_value(&row, "copy_prefix")?,
+            tables: column_value(&row, "tables")?,
         }))
     }
 
@@ -156,12 +158,14 @@ impl Control {
 
             let valid_changes = read_restart_notices(session).await?;
             for row in rows {
-                if column_value::<Option<&str>>(&row, 3)?.is_some_and(|name| valid_changes.contains(name)) {
+                if column_value::<Option<&str>>(&row, "pending_setting")?
+                    .is_some_and(|name| valid_changes.contains(name))
+                {
                     continue;
                 }
-                let line: i32 = column_value(&row, 0)?;
-                let path: String = column_value(&row, 1)?;
-                let error: String = column_value(&row, 2)?;
+                let line: i32 = column_value(&row, "sourceline")?;
+                let path: String = column_value(&row, "sourcefile")?;
+                let error: String = column_value(&row, "error")?;
                 let file = path.rsplit('/').next().unwrap_or(&path);
                 errors.push(escape_control_chars(&format!("line {line} of {file}: {error}")));
             }
@@ -188,19 +192,19 @@ impl Control {
             let statement = session.statement(inspection::PUBLICATIONS).await?;
             let row = session.client.query_one(&statement, &[publications, slot]).await?;
 
-            let sender: Option<i32> = column_value(&row, 1)?;
+            let sender: Option<i32> = column_value(&row, "sender")?;
             let mut waits = waits_in(&read_waits(session).await?)?;
             waits.retain(|wait| Some(wait.pid) == sender || wait.application.starts_with(copy_prefix));
 
-            let has_locked_table: bool = column_value(&row, 3)?;
+            let has_locked_table: bool = column_value(&row, "has_locked_table")?;
             let tables = if has_locked_table {
                 None
             } else {
                 Some(compare_tables(session, publications, tables).await?)
             };
             Ok(PublisherState {
-                wal: lsn_column(&row, 0)?.unwrap_or_default(),
-                missing_publications: sanitized(column_value(&row, 2)?),
+                wal: lsn_column(&row, "wal")?.unwrap_or_default(),
+                missing_publications: sanitized(column_value(&row, "missing_publications")?),
                 tables,
                 waits,
             })
@@ -219,10 +223,10 @@ async fn compare_tables(
         .client
         .query_one(&statement, &[&publications, &subscribed])
         .await?;
-    let publishes_any: bool = column_value(&row, 2)?;
+    let publishes_any: bool = column_value(&row, "publishes_any")?;
     Ok(TableComparison {
-        unsubscribed: Tables::new(sanitized(column_value(&row, 0)?)),
-        unpublished: Tables::new(sanitized(column_value(&row, 1)?)),
+        unsubscribed: Tables::new(sanitized(column_value(&row, "unsubscribed")?)),
+        unpublished: Tables::new(sanitized(column_value(&row, "unpublished")?)),
         publishes_nothing: !publishes_any,
     })
 }
@@ -237,51 +241,71 @@ async fn read_waits(session: &ControlSession) -> Result<Row, ControlError> {
 }
 
 fn waits_in(row: &Row) -> Result<Vec<Wait>, ControlError> {
-    let waits = parse_array_column(row, 0, parse_wait)?;
+    let waits = parse_array_column(row, "waits", parse_wait)?;
     Ok(waits.into_iter().flatten().collect())
+}
+
+/// An element of `waits` in [`inspection::WAITS`].
+#[derive(Deserialize)]
+struct WaitRow {
+    pid: i32,
+    backend_type: String,
+    application_name: Option<String>,
+    wait_event_type: String,
+    wait_event: String,
+    setting: Option<String>,
+    blocker_pid: Option<i32>,
+    blocker_query: Option<String>,
+    blocker_open_s: Option<i64>,
+    is_blocker_committing: Option<bool>,
+}
+
+/// An element of `xmin_holders` in [`inspection::WAITS`].
+#[derive(Deserialize)]
+struct XminRow {
+    slot: Option<String>,
+    application_name: Option<String>,
+    horizon: u32,
+    age: i64,
+    is_catalog_xmin: bool,
+}
+
+fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ControlError> {
+    serde_json::from_str(text).map_err(|error| ControlError::Malformed(escape_control_chars(&error.to_string())))
 }
 
 /// None for an event that is part of normal work.
 fn parse_wait(text: &str) -> Result<Option<Wait>, ControlError> {
-    let mut row = RecordFields::parse(text)?;
-    let pid = row.parse_next_non_null()?;
-    let process = row.next_sanitized_text()?;
-    let application = row.next_sanitized_text()?;
-    let event_type = row.next_sanitized_text()?;
-    let event = row.next_sanitized_text()?;
-    let Some(kind) = WaitKind::of(&event_type, &event) else {
+    let row: WaitRow = parse_json(text)?;
+    let Some(kind) = WaitKind::of(&row.wait_event_type, &row.wait_event) else {
         return Ok(None);
     };
 
-    let setting = row.next_text()?.map(|setting| escape_control_chars(&setting));
-    let blocker = match row.parse_next()? {
-        Some(pid) => Some(Session {
-            pid,
-            query: row.next_statement()?,
-            open_s: row.parse_next::<i64>()?.map_or(0, i64::unsigned_abs),
-            is_committing: row.next_text()?.is_some_and(|flag| flag == "t"),
-        }),
-        None => None,
-    };
-    Ok(Some(Wait {
+    let blocker = row.blocker_pid.map(|pid| Session {
         pid,
-        process,
-        application,
+        query: sanitized_statement(&row.blocker_query.unwrap_or_default()),
+        open_s: row.blocker_open_s.map_or(0, i64::unsigned_abs),
+        is_committing: row.is_blocker_committing.unwrap_or(false),
+    });
+    Ok(Some(Wait {
+        pid: row.pid,
+        process: escape_control_chars(&row.backend_type),
+        application: escape_control_chars(&row.application_name.unwrap_or_default()),
         kind,
-        event,
+        event: escape_control_chars(&row.wait_event),
         blocker,
-        setting,
+        setting: row.setting.as_deref().map(escape_control_chars),
     }))
 }
 
 fn parse_xmin_holder(text: &str) -> Result<XminHolder, ControlError> {
-    let mut row = RecordFields::parse(text)?;
+    let row: XminRow = parse_json(text)?;
     Ok(XminHolder {
-        slot: row.next_text()?.map(|slot| escape_control_chars(&slot)),
-        application: row.next_text()?.map(|name| escape_control_chars(&name)),
-        xmin: row.parse_next_non_null()?,
-        age: u64::try_from(row.parse_next_non_null::<i64>()?).unwrap_or(0),
-        is_catalog_xmin: row.next_text()?.is_some_and(|flag| flag == "t"),
+        slot: row.slot.as_deref().map(escape_control_chars),
+        application: row.application_name.as_deref().map(escape_control_chars),
+        xmin: row.horizon,
+        age: u64::try_from(row.age).unwrap_or(0),
+        is_catalog_xmin: row.is_catalog_xmin,
     })
 }
 
