@@ -141,11 +141,6 @@ pub async fn start(op: &Operation, node: &NodeName) -> Result<()> {
     done
 }
 
-pub async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
-    lab.runtime.start(node).await?;
-    finish_start(lab, node).await
-}
-
 /// Connects the lab and its relays to a server that has just been started.
 async fn finish_start(lab: &Context, node: &NodeName) -> Result<()> {
     let control = lab.refresh_control(node).await?;

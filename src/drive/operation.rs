@@ -33,6 +33,11 @@ impl Operation {
         }
     }
 
+    /// Work that the model doesn't know as an action, such as the test of a repair. It must not report progress.
+    pub fn unreported(lab: &Arc<Context>) -> Self {
+        Self::new(lab, OpId(u64::MAX))
+    }
+
     /// The same operation, for a part whose steps are not shown.
     pub fn with_hidden_steps(&self) -> Self {
         Self {

@@ -22,7 +22,7 @@ use replab_pg::polling::Polling;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::{Context, Failure, boxed};
+use crate::{Context, Failure, Operation, boxed};
 
 /// How long a working cluster may take to react. By default, a standby tries to connect only every five seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -96,7 +96,8 @@ pub async fn run_experiment(lab: Arc<Context>, run: QueryRun, request: Box<Exper
     report(&lab, run, boxed(|| execute(&lab, &request))).await;
 }
 
-async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
+async fn execute(lab: &Arc<Context>, request: &ExperimentRequest) -> TestResult {
+    let op = Operation::unreported(lab);
     let baseline = lab.baseline.lock().await;
     let primary = &request.primary;
     for node in request.experiment.nodes().iter().chain([primary]) {
@@ -112,7 +113,7 @@ async fn execute(lab: &Context, request: &ExperimentRequest) -> TestResult {
         Experiment::SlotsInUse(nodes) => boxed(|| slots_in_use::run(lab, nodes, &request.stopped)).await,
         Experiment::NoWrites(nodes) => boxed(|| no_writes::run(lab, nodes)).await,
         Experiment::Fault { .. } => unreachable!("the model runs a lesson's own experiments"),
-        Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(lab, nodes, request.is_interactive)).await,
+        Experiment::SurvivesRestart(nodes) => boxed(|| survives_restart::run(&op, nodes, request.is_interactive)).await,
     }
 }
 

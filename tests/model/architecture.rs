@@ -124,6 +124,16 @@ fn only_the_setup_names_the_concrete_runtimes() {
     }
 }
 
+/// Any other start could undo a later `kill` or `stop`. A new node can't have had one.
+#[test]
+fn existing_nodes_are_only_started_by_launch() {
+    let mut starters = sources();
+    starters.retain(|path| is_within(path, "drive") && code(path).contains("runtime.start("));
+    starters.sort();
+    let drive = Path::new(ROOT).join("src/drive");
+    assert_eq!(starters, [drive.join("halts.rs"), drive.join("member.rs")]);
+}
+
 /// A wildcard pattern elsewhere would silently ignore a new command.
 #[test]
 fn only_the_commands_module_matches_on_commands() {

@@ -8,7 +8,7 @@ use replab_pg::polling::Polling;
 use replab_runtime::{NodeFile, NodePath};
 
 use super::{PATIENCE, POLL_INTERVAL, TestResult, control_of, refusal, refusal_with_log};
-use crate::{Context, boxed, node, shell};
+use crate::{Context, Operation, boxed, node, shell};
 
 /// The file from which `pg_ctl restart` takes the command line.
 const COMMAND_LINE_FILE: &str = "postmaster.opts";
@@ -16,7 +16,8 @@ const START_AS_BEFORE: &str = "PGPASSFILE=$HOME/.pgpass pg_ctl restart --timeout
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// One node is restarted at a time, so that a failure takes down no other.
-pub(super) async fn run(lab: &Context, nodes: &[NodeName], is_interactive: bool) -> TestResult {
+pub(super) async fn run(op: &Operation, nodes: &[NodeName], is_interactive: bool) -> TestResult {
+    let lab = &op.lab;
     let inputs = lab.shell_activity.input_count();
     for node in nodes {
         require_standby_signal(lab, node).await?;
@@ -27,7 +28,7 @@ pub(super) async fn run(lab: &Context, nodes: &[NodeName], is_interactive: bool)
             let text = format!("{node} wasn't restarted, because you had begun to type");
             return Err(refusal(FailureKind::Inconclusive, text));
         }
-        restart(lab, node).await?;
+        restart(op, node).await?;
     }
     Ok(())
 }
@@ -54,14 +55,16 @@ async fn require_standby_signal(lab: &Context, node: &NodeName) -> TestResult {
     Ok(())
 }
 
-async fn restart(lab: &Context, node: &NodeName) -> TestResult {
+async fn restart(op: &Operation, node: &NodeName) -> TestResult {
+    let lab = &op.lab;
     let path = NodePath::Data(COMMAND_LINE_FILE.to_owned());
     let command_line = lab.runtime.read(node, &path).await?;
 
     boxed(|| node::stop_server(lab, node)).await?;
-    if boxed(|| node::start_server(lab, node)).await.is_ok() {
+    if boxed(|| node::start(op, node)).await.is_ok() {
         return Ok(());
     }
+    op.require_no_later_halt(node)?;
 
     if let Some(text) = command_line {
         lab.runtime.write_files(node, &[NodeFile { path, text }]).await?;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{Accepted, FailureKind, Harness, Model, Node, Refused, attempt, open_task, shape_of};
+use super::{Accepted, FailureKind, Harness, Model, Node, Refused, attempt, open_task, script, shape_of};
 
 const LESSON: &str = r#"
 title = "T"
@@ -114,4 +114,37 @@ async fn servers_that_are_kept_during_a_test_all_run() {
         Command::new("sh").args(["-c", &query]).status().unwrap().success()
     });
     assert_eq!(answering.count(), 3, "{lines:#?}");
+}
+
+/// p's shutdown waits for the frozen standby, so the kill comes before the test starts p again.
+#[lab_test(extended, multi_thread)]
+async fn server_that_is_killed_during_a_tests_restart_stays_down() {
+    let lesson = r#"
+        title = "T"
+        summary = "S"
+        cluster.standbys = 2
+        step = [{ task = "Freeze s1.", goal = "state(s1) = frozen", test = "survives-restart p" }]
+    "#;
+    let (topology, writer) = shape_of("41");
+    let Some(mut harness) = Harness::of_processes(topology, writer).await else {
+        return;
+    };
+    open_task(&mut harness, replab_scenario::parse("own", lesson).unwrap().script, 1).await;
+    harness.command("freeze s1").await;
+    let is_stopping = |model: Model| {
+        model.nodes[0]
+            .logs
+            .iter()
+            .any(|logged| logged.line.text.contains("shutdown request"))
+    };
+    harness.until_true("the test's restart", is_stopping).await;
+
+    harness.command("kill p").await;
+    harness
+        .until_true("the verdict", |model| !script(model).is_testing_repair())
+        .await;
+    let failure = script(harness.model()).goal.test.failure.as_ref().unwrap();
+    assert_eq!(failure.kind, FailureKind::Inconclusive);
+    assert!(harness.try_psql("p", "SELECT").await.is_err());
+    harness.close().await;
 }
