@@ -49,6 +49,7 @@ mod known_fixes;
 pub(crate) mod old_errors;
 mod patroni;
 mod patroni_advice;
+mod refused_backup;
 pub mod situation;
 pub mod status;
 mod waits;

@@ -14,6 +14,7 @@ mod monitoring;
 mod observing;
 mod oracle;
 mod quiet;
+mod refused_backup;
 mod steps;
 mod symptoms;
 

@@ -119,6 +119,7 @@ impl Model<'_> {
         finding.symptom.word().clone_into(&mut diagnosis.state);
         diagnosis.summary = finding.summary();
         self.add_subscription_evidence(finding, &mut diagnosis);
+        self.add_refused_backup(finding, &mut diagnosis);
         self.adapt_to_patroni(finding, &mut diagnosis);
         self.avoid_second_primary(finding.node, &mut diagnosis);
         if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {

@@ -18,6 +18,8 @@ use crate::{Model, Node, NodeName};
 /// How much a fix adds to a limit on WAL senders or workers.
 const RAISE_BY: u64 = 20;
 
+const TRY_LOGIN: &str = r#"psql -c "SELECT 1""#;
+
 impl<'a> Model<'a> {
     pub(super) fn explain_error(self, finding: &Finding, error: &LoggedError) -> Diagnosis {
         let node = finding.node;
@@ -77,10 +79,13 @@ impl<'a> Model<'a> {
     pub(super) fn explain_client_error(self, finding: &Finding, why: &str) -> Diagnosis {
         let diagnosis = match known_errors::find_client_error(why) {
             Some(known) => self.explain_known(finding, known, Values::new()),
-            None => explained(
-                CauseName::OtherError,
-                "Its server is running, and the lab has no explanation for this error.",
-            ),
+            None => Diagnosis {
+                inspect: vec![ShellLine::new(&finding.node.name, TRY_LOGIN)],
+                ..explained(
+                    CauseName::OtherError,
+                    "Its server is running, and the lab has no explanation for this error.",
+                )
+            },
         };
         Diagnosis {
             evidence: vec![why.to_owned()],

@@ -12,6 +12,7 @@ use crate::support::journal::{HasJournal as _, finding};
 everywhere! { WriterPlan::default();
     each_line_gets_its_true_reason [as_processes: Short, in_docker_18: Extended];
     edit_that_a_command_of_the_lab_overrides_later_is_no_warning;
+    included_files_count_too;
 }
 
 /// The remark on the line of p's files that begins like this; None if `files` leaves the line out.
@@ -86,5 +87,23 @@ async fn edit_that_a_command_of_the_lab_overrides_later_is_no_warning(mut harnes
     append(&mut harness, "synchronous_standby_names = s2").await;
     harness.command("shell p pg_ctl reload").await;
     until_cause(&mut harness, "p", "setting-overridden").await;
+    harness.close().await;
+}
+
+async fn included_files_count_too(mut harness: Harness) {
+    let write = |size| format!("shell p mkdir -p $PGDATA/conf.d; echo 'work_mem = {size}' > $PGDATA/conf.d/own.conf");
+    harness.command(&write("6MB")).await;
+    append(&mut harness, "include_dir 'conf.d'").await;
+    for size in ["6MB", "7MB"] {
+        harness.command(&write(size)).await;
+        let diagnosis = until_cause(&mut harness, "p", "not-reloaded").await;
+        assert!(diagnosis.evidence[0].contains("own.conf"), "{diagnosis:?}");
+        harness.command("shell p pg_ctl reload").await;
+        until_no_finding(&mut harness).await;
+        assert_eq!(remark_on(&mut harness, "work_mem").await.as_deref(), Some(""));
+    }
+
+    harness.command("set synchronous_commit off").await;
+    harness.assert_mentions("`commit ");
     harness.close().await;
 }

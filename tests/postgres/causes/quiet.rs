@@ -1,4 +1,4 @@
-//! An untouched lab has no problem and no warning, also on a busy machine.
+//! An untouched lab has no problem and no warning, also on a busy machine, and adds nothing to the servers' logs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -74,4 +74,27 @@ async fn untouched_labs_have_no_findings_while_all_cores_are_busy() {
     let seen = futures_util::future::join_all(labs.map(findings_of)).await;
     IS_OVER.store(true, Ordering::Relaxed);
     assert!(seen.iter().all(BTreeMap::is_empty), "{seen:#?}");
+}
+
+everywhere! { WriterPlan::default();
+    checks_of_a_healthy_lab_log_nothing;
+}
+
+/// The lab tries to log in every ten seconds, and compares each server's files with its settings.
+async fn checks_of_a_healthy_lab_log_nothing(mut harness: Harness) {
+    harness
+        .until_lab("a healthy lab", |lab| lab.status().healthy.then_some(()))
+        .await;
+    harness.quiesce_writer().await;
+    let mut lengths = Vec::new();
+    for node in ["p", "s1"] {
+        lengths.push((node, harness.raw_log(node).await.len()));
+    }
+
+    let end = harness.model().shared.now.plus_ms(25_000);
+    harness.until_true("two logins", |model| model.shared.now >= end).await;
+    for (node, length) in lengths {
+        assert_eq!(&harness.raw_log(node).await[length..], "", "{node}");
+    }
+    harness.close().await;
 }

@@ -94,6 +94,8 @@ pub struct KnownError {
     pub lab_command: Option<LabFix>,
     /// The row that counts instead if the node isn't a standby or a primary of the cluster, but is being restored.
     pub in_a_restore: Option<&'static Self>,
+    /// What to do if `pg_basebackup` gets this error. It continues the sentence "If that was s1's pg_basebackup, ".
+    pub for_base_backup: Option<&'static str>,
 }
 
 impl KnownError {

@@ -201,6 +201,8 @@ pub struct LoggedErrors {
     ends_with_error: bool,
     /// The last line that a command such as `restore_command` has printed, unless that is about a history file.
     command_output: Option<LogLine>,
+    /// The last connection that it has refused in a way that `pg_basebackup` can be refused.
+    refusal: Option<LoggedError>,
 }
 
 impl LoggedErrors {
@@ -216,6 +218,10 @@ impl LoggedErrors {
 
     pub(crate) fn command_output(&self) -> Option<&LogLine> {
         self.command_output.as_ref()
+    }
+
+    pub(crate) fn last_refusal(&self) -> Option<&LoggedError> {
+        self.refusal.as_ref()
     }
 
     /// The last request of this run to shut down.
@@ -296,6 +302,7 @@ impl LoggedErrors {
         self.ends_with_error = error.is_some();
         let Some(error) = error else {
             self.follow_run(at, &lines[0]);
+            self.follow_refusal(at, &lines[0]);
             if self.recent.len() == RECENT_MESSAGES {
                 self.recent.pop_front();
             }
@@ -334,6 +341,25 @@ impl LoggedErrors {
         } else if let LogEvent::WorkerStarted(pid, subscription) = event {
             self.workers.truncate(WORKERS - 1);
             self.workers.push_front((pid, subscription.to_owned()));
+        }
+    }
+
+    /// Such a message has the words that the refused standby or `pg_basebackup` gets. Its details are left out, because
+    /// they may quote a line of `pg_hba.conf`.
+    fn follow_refusal(&mut self, at: Stamp, message: &LogLine) {
+        if message.severity != "FATAL" {
+            return;
+        }
+        let refusal = LoggedError {
+            activity: Activity::Streaming,
+            at,
+            subscription: None,
+            earlier_lines: Vec::new(),
+            message: message.clone(),
+            details: Vec::new(),
+        };
+        if refusal.known().is_some_and(|known| known.for_base_backup.is_some()) {
+            self.refusal = Some(refusal);
         }
     }
 

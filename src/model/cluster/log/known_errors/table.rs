@@ -23,6 +23,7 @@ const STREAMING: KnownError = KnownError {
     lab_command: None,
     inspect: None,
     in_a_restore: None,
+    for_base_backup: None,
 };
 const RUNNING: KnownError = KnownError {
     activity: Activity::Running,
@@ -132,6 +133,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
             (Upstream, "pg_ctl reload"),
         ],
+        for_base_backup: Some("add a `host replication` line for its role to that server's pg_hba.conf, and \
+            reload. In the database column, `all` doesn't include replication."),
         ..STREAMING
     },
     KnownError {
@@ -144,6 +147,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
             (Upstream, "pg_ctl reload"),
         ],
+        for_base_backup: Some("remove the `reject` line that matches first in that server's pg_hba.conf, \
+            and reload."),
         ..STREAMING
     },
     KnownError {
@@ -165,6 +170,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         remedy: Remedy::Repoint,
         commands: REPOINT,
         lab_command: FOLLOW,
+        for_base_backup: Some("check the role's name after -U, and its password in ~/.pgpass."),
         ..STREAMING
     },
     KnownError {
@@ -193,6 +199,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["replication role to start walsender", "permission denied to start WAL sender"],
         explanation: "The role that {node} logs in with doesn't have the REPLICATION attribute.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} REPLICATION""#)],
+        for_base_backup: Some("its role needs the REPLICATION attribute. Run `ALTER ROLE name REPLICATION` \
+            on the primary, or choose another role with -U."),
         ..STREAMING
     },
     KnownError {
@@ -200,6 +208,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"role "{user}" is not permitted to log in"#],
         explanation: "The role {user} doesn't have the LOGIN attribute. CREATE USER sets it, but CREATE ROLE doesn't.",
         commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} LOGIN""#)],
+        for_base_backup: Some("its role needs the LOGIN attribute. Run `ALTER ROLE name LOGIN` on the primary."),
         ..STREAMING
     },
     KnownError {
@@ -215,6 +224,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             (Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = {more_senders}""#),
             (Upstream, RESTART_SERVER),
         ],
+        for_base_backup: Some("it needs two free WAL senders. Raise max_wal_senders, on the standbys first, \
+            and restart."),
         ..STREAMING
     },
     KnownError {
