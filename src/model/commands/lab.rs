@@ -194,7 +194,9 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
 
     verification.asked = op.since;
     if verification.lost > 0 {
-        verification.other_cause = describe_deletes(&reading).or_else(|| describe_loss_without_failover(model.view()));
+        verification.other_cause = describe_deletes(&reading)
+            .or_else(|| describe_loss_without_failover(model.view()))
+            .or_else(|| describe_patronis_rule_changes(model.view(), &verification));
     }
     verification.missing_wal = if model.shared.has_external_clients {
         model.missing_wal()
@@ -259,6 +261,12 @@ fn describe_loss_without_failover(model: Model) -> Option<String> {
     } else {
         format!("there was no failover, so the rows were deleted on {primary}, or its files were changed")
     })
+}
+
+/// How Patroni came to promote a standby that was missing guaranteed writes.
+fn describe_patronis_rule_changes(model: Model, verification: &Verification) -> Option<String> {
+    let changes = &model.patroni.as_ref()?.leadership.rule_changes;
+    (verification.lost_guaranteed > 0 && !changes.is_empty()).then(|| changes.join("; "))
 }
 
 /// The first rows of a query in one line, or the command tag of a statement that has no result columns.

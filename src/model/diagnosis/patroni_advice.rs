@@ -50,7 +50,7 @@ impl Model<'_> {
             diagnosis.lab_command = Some(PatroniCommand::Patroni(ServiceAction::Kill, name.clone()).into());
         }
 
-        if let Some(warning) = self.warn_of_rewind_at_start(finding, &patroni.keys.config) {
+        if let Some(warning) = self.warn_of_rewind_on_return(finding, &patroni.keys.config) {
             diagnosis.explanation.insert_str(0, &warning);
         }
 
@@ -74,18 +74,20 @@ impl Model<'_> {
         }
     }
 
-    /// What is lost when Patroni runs again on a former leader, because it then makes that node a standby.
-    fn warn_of_rewind_at_start(self, finding: &Finding, config: &DynamicConfig) -> Option<String> {
+    /// What is lost when a former leader, or a standby that is ahead of the leader's fork, is back in the cluster.
+    fn warn_of_rewind_on_return(self, finding: &Finding, config: &DynamicConfig) -> Option<String> {
         let node = finding.node;
-        let is_away = matches!(finding.symptom, Symptom::Down | Symptom::Frozen | Symptom::NoPatroni);
-        let is_former_leader = node.is_primary() && self.primary.as_ref().is_some_and(|leader| *leader != node.name);
-        if !is_away || !is_former_leader || config.uses_pg_rewind == Some(false) {
+        let leader = self.primary_node().filter(|leader| leader.name != node.name)?;
+        let is_away = matches!(finding.symptom, Symptom::Down | Symptom::Frozen | Symptom::NoPatroni)
+            || matches!(finding.cause, Cause::LinkFault | Cause::EtcdFault);
+        let may_be_ahead = node.is_primary() || !self.can_follow(node, leader);
+        if !is_away || !may_be_ahead || config.uses_pg_rewind == Some(false) {
             return None;
         }
 
         let name = &node.name;
         Some(format!(
-            "Once it runs, Patroni will rewind {name}, which discards any rows that only {name} has. To keep them, first \
+            "Once it is back, Patroni will rewind {name}, which discards any rows that only {name} has. To keep them, first \
              run `{}` in its shell. ",
             save_command(node)
         ))

@@ -39,6 +39,7 @@ on_both_versions! {
     silently_cut_synchronous_standby_blocks_until_the_timeout: 1,
     quorum_mode_loses_nothing: 1,
     write_lost_in_strict_mode_is_a_broken_guarantee: 1,
+    loss_after_patroni_has_changed_the_rule_is_put_down_to_that: 1,
 }
 
 async fn failover_waits_for_the_lease(lab: &mut Harness) {
@@ -328,4 +329,32 @@ async fn write_lost_in_strict_mode_is_a_broken_guarantee(lab: &mut Harness) {
         lost >= 30 && matches!(verdict, Verdict::Broken(_)),
         "{lost} {verdict:?}"
     );
+    assert_eq!(lab.model().verification.as_ref().unwrap().other_cause, None);
+}
+
+/// s2 alone confirms some writes, and then leaves the quorum.
+async fn loss_after_patroni_has_changed_the_rule_is_put_down_to_that(lab: &mut Harness) {
+    run_all(lab, &["patroni set synchronous_mode_strict on", "sync any 1 (s1, s2)"]).await;
+    until(lab, "sync_state(s1) = quorum").await;
+    until(lab, "sync_state(s2) = quorum").await;
+    until_writes(lab, 20).await;
+
+    lab.command("cut p s1").await;
+    until_writes(lab, 40).await;
+    lab.command("kill s2").await;
+    until(lab, "rule ~ (s1)").await;
+    run_all(lab, &["kill p", "lease skip"]).await;
+    until(lab, "primary = s1").await;
+
+    lab.command("verify").await;
+    let verification = lab.model().group.verification.as_ref().unwrap();
+    let reason = verification.describe_guarantee();
+    assert!(verification.lost_guaranteed >= 30, "{reason}");
+    assert!(reason.contains("Patroni") && reason.contains("ANY 1 (s1)"), "{reason}");
+
+    // Both have the lost writes, and both would be rewound.
+    for node in ["p", "s2"] {
+        let explanation = until_cause(lab, node, "killed").await.explanation;
+        assert!(explanation.contains("old.XXXXXX"), "{explanation}");
+    }
 }

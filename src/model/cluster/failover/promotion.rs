@@ -8,7 +8,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::Role;
-use crate::cluster::patroni::handovers::take_was_forced;
+use crate::cluster::patroni::handovers::{record_rule_change, take_was_forced};
 use crate::cluster::work::durability_guarantee::RULE_CHANGED;
 use crate::vocabulary::text::joined;
 use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
@@ -107,6 +107,7 @@ fn carry_over_guarantees(model: &mut ModelMut, name: &NodeName, mut loss_risk: O
             "a manual failover promoted {name}, which was not a synchronous standby"
         ));
     } else if model.has_synchronous_patroni() {
+        record_rule_change(model, name);
         if model.has_strict_patroni() {
             model.ledger.resolve_guarantee(true);
         }

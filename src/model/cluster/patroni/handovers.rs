@@ -26,6 +26,9 @@ pub(crate) struct Leadership {
     /// The synchronous standbys when the last lease ended.
     #[serde(default)]
     candidates: Vec<NodeName>,
+    /// The changes of the rule that may explain the loss of guaranteed writes, in words.
+    #[serde(default)]
+    pub rule_changes: Vec<String>,
 }
 
 /// Whether, in a synchronous mode, only a manual failover can have promoted this node. It is asked once for each
@@ -38,6 +41,17 @@ pub(crate) fn take_was_forced(model: &mut ModelMut, promoted: &NodeName) -> bool
     let pending = patroni.leadership.pending.as_ref();
     let is_new_leader = pending.is_some_and(|handover| handover.old.as_ref() != Some(promoted));
     is_new_leader && !candidates.is_empty() && !model.patroni_may_elect(promoted, &candidates)
+}
+
+/// Remembers if Patroni promotes a node under a rule that may not cover what an earlier rule has guaranteed.
+pub(crate) fn record_rule_change(model: &mut ModelMut, promoted: &NodeName) {
+    let Some((earlier, current)) = model.rule_coverage.uncovered_change() else {
+        return;
+    };
+    let text = format!("Patroni had changed the rule from '{earlier}' to '{current}' before it promoted {promoted}");
+    if let Some(patroni) = &mut model.patroni {
+        patroni.leadership.rule_changes.push(text);
+    }
 }
 
 /// Follows the keys, which have replaced `previous`.

@@ -28,6 +28,9 @@ enum CoverageState {
 pub struct RuleCoverage {
     rule: String,
     state: CoverageState,
+    /// The last other rule that covered all guarantees.
+    #[serde(default)]
+    earlier_rule: String,
     /// The end of the WAL that an earlier rule may have guaranteed, until the active rule covers it.
     #[serde(default)]
     earlier_wal: Option<Lsn>,
@@ -52,6 +55,9 @@ impl RuleCoverage {
             self.earlier_wal = Some(wal_end);
         }
         if self.rule != rule {
+            if self.state == CoverageState::Covered {
+                self.earlier_rule.clone_from(&self.rule);
+            }
             rule.clone_into(&mut self.rule);
             self.removed_standby = None;
             self.state = CoverageState::Changed;
@@ -75,6 +81,13 @@ impl RuleCoverage {
     /// The rule in the last sample of a primary.
     pub(crate) fn last_rule(&self) -> &str {
         &self.rule
+    }
+
+    /// The earlier rule and the current one, while that doesn't cover the earlier guarantees.
+    pub(crate) fn uncovered_change(&self) -> Option<(&str, &str)> {
+        let is_uncovered =
+            self.earlier_wal.is_some() && !self.earlier_rule.is_empty() && self.earlier_rule != self.rule;
+        is_uncovered.then_some((&self.earlier_rule, &self.rule))
     }
 
     /// Records that the rule stands for other standbys from now on, although its text is the same.

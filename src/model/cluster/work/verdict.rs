@@ -143,7 +143,7 @@ pub struct Verification {
     pub lost_guaranteed: u64,
     /// Whether no synchronous rule was ever seen active: all commits were asynchronous.
     pub asynchronous: bool,
-    /// What may have removed lost writes, if replication can't have.
+    /// What may have removed lost writes that the rule should have kept, or that replication can't have lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_cause: Option<String>,
     pub verdict: Verdict,

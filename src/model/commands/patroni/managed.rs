@@ -120,10 +120,13 @@ fn handover_command(command: &HandoverCommand) -> ManagedCommand {
 
 fn member_command(command: &MemberCommand) -> ManagedCommand {
     match command {
-        MemberCommand::Rejoin { node, .. } => instead(
-            &format!("Patroni rewinds a node when it starts: `start {node}`. To copy it again"),
-            &format!("patronictl reinit {SCOPE} {node} --force"),
-        ),
+        MemberCommand::Rejoin { node, .. } => {
+            let methods = format!("Patroni rewinds a node when it starts: `start {node}`. To copy it again");
+            instead(
+                &format!("a rewind or a new copy discards any rows that only {node} has. {methods}"),
+                &format!("patronictl reinit {SCOPE} {node} --force"),
+            )
+        }
         MemberCommand::Follow { .. } | MemberCommand::FollowAll(_) => {
             instead("Patroni points each standby to the leader", "patronictl list")
         }

@@ -198,7 +198,8 @@ impl<'a> Model<'a> {
         } else {
             let command = Command::from(rejoin(name));
             let text = format!(
-                "The standby {name} can't use this slot any more. `{command}` gives it a new slot, and may replace its data with a new base backup."
+                "The standby {name} can't use this slot any more. `{command}` gives it a new slot, and may replace its data \
+                 with a new base backup, which discards any rows that only {name} has."
             );
             (command, text)
         };
