@@ -2,14 +2,15 @@
 //!
 //! A walk gives twelve random commands, some of them before the previous one has ended, and writes some rows of its
 //! own. In between, it compares every group's screen with SQL.
-//! It then repairs the cluster using only the lab's advice, and ends with the after-check. A failure
-//! prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
+//! It then repairs the cluster using only the lab's advice, and ends with the after-check and, if there is an archive, a
+//! restore. A failure prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
 
 mod commands;
 mod copies;
 mod guidance;
 mod outcome;
 mod repair;
+mod suggestions;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -221,10 +222,16 @@ impl Walk {
         self.check_differences_are_announced().await;
         self.check_losses().await;
         self.check_copies().await;
+        self.check_restore().await;
         self.harness.close().await;
     }
 
     async fn improvise(&mut self) {
+        // The last restore then has to follow all of the walk's failovers.
+        if archive_directory(&self.harness).is_some() {
+            self.step("backup".parse().unwrap(), false).await.unwrap();
+        }
+
         // Most walks begin with a rule, so that there is a guarantee to lose.
         if self.rng.chance(70) {
             let group = self.harness.model();

@@ -2,6 +2,7 @@
 //! lab names for a target on an abandoned branch must reach it.
 
 use replab_model::Model;
+use replab_model::cluster::cause_name::CauseName;
 use replab_model::cluster::command::Command;
 
 use super::{Harness, ROWS, Rate, WriterPlan, start_archiving, write};
@@ -112,6 +113,16 @@ async fn one_failover_with_a_backup_on_the_abandoned_branch(mut harness: Harness
     let branch = lose_writes(&mut harness, 1).await;
     assert_plain_restore_has_the_primarys_rows(&mut harness).await;
     assert_lab_leads_to(&mut harness, &branch).await;
+
+    // A copy of the abandoned branch is missing the writes after the failover, and `why` names that cause.
+    harness.command("restore r to latest timeline 1").await;
+    let has_cause = |model: Model| {
+        let findings = model.findings();
+        findings
+            .iter()
+            .any(|finding| model.diagnose(finding).cause == CauseName::LostInFailover)
+    };
+    harness.until_true("the cause of the missing writes", has_cause).await;
     harness.close().await;
 }
 

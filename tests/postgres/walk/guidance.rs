@@ -31,22 +31,6 @@ fn press_failover(view: &mut View, lab: &Lab) -> Option<String> {
     Some(view.toast.as_ref()?.text.clone())
 }
 
-/// Whether the servers bear out the text that suggests this command.
-fn is_suggestion_true(command: &str, servers: &Snapshots) -> bool {
-    let primary = servers.get("p").filter(|server| !server.recovery);
-    let s1 = primary.and_then(|server| server.senders.iter().find(|sender| sender.name == "s1"));
-    match command {
-        "sync first 1 (s1, s2)" | "sync first 2 (s1, s2, s3)" => s1.is_some(),
-        "freeze s1" | "slow p s1 40ms" => s1.is_some_and(|sender| sender.sync_state == "sync"),
-        "kill s2" => s1.is_some_and(|sender| sender.sync_state == "quorum"),
-        "thaw s1" => !servers.contains_key("s1"),
-        "kill p" | "sync any 2 (s1, s2, s3)" => primary.is_some(),
-        "failover" | "start p" => primary.is_none(),
-        "sync first 1 (eu1) in eu" => servers.get("eu1").is_some_and(|server| server.recovery),
-        _ => true,
-    }
-}
-
 impl Walk {
     /// Commits a row as the user, in the SQL window or in a shell.
     pub(super) async fn write_own_row(&mut self) {
@@ -72,11 +56,12 @@ impl Walk {
         loop {
             let is_last_try = began.elapsed() > REACTION_TIME;
             let false_prediction = self.false_prediction().await;
+            let false_suggestion = self.false_suggestion().await;
             let servers = servers::snapshot(&mut self.harness).await;
             follow_lab(&mut self.view.borrow_mut(), self.lab());
             let found = [
                 false_prediction,
-                self.false_suggestion(&servers),
+                false_suggestion,
                 self.outdated_refusal(),
                 self.outdated_effect(&servers),
             ];
@@ -86,14 +71,6 @@ impl Walk {
                 Some(_) => self.harness.sync_ledger().await,
             }
         }
-    }
-
-    fn false_suggestion(&self, servers: &Snapshots) -> Option<String> {
-        let view = self.view.borrow();
-        let suggestions = view.suggestions.as_ref().filter(|all| !all.is_done())?;
-        let shown = suggestions.current()?;
-        let is_true = is_suggestion_true(&shown.command.to_string(), servers);
-        (!is_true && self.lab().shared.ops.is_empty()).then(|| shown.text.clone())
     }
 
     fn outdated_refusal(&self) -> Option<String> {

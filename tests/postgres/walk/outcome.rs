@@ -39,6 +39,29 @@ impl Walk {
         }
     }
 
+    /// A plain restore must have the primary's rows. It gets a new backup only if the lab has none that it can use.
+    pub(super) async fn check_restore(&mut self) {
+        if archive_directory(&self.harness).is_none() {
+            return;
+        }
+        if self
+            .harness
+            .model()
+            .restorable()
+            .is_none_or(|range| range.backup.is_none())
+        {
+            println!("the restore needs a new backup");
+            self.harness.command("backup").await;
+        }
+        self.harness.command("archive switch").await;
+        self.harness.command("restore last").await;
+
+        let primary = self.harness.model().primary.clone().unwrap().to_string();
+        if self.writes_on("last").await != self.writes_on(&primary).await {
+            self.fail("the restored copy doesn't have the primary's rows");
+        }
+    }
+
     /// How many standbys the last successful `sync` of a group has asked for.
     fn requested_standbys(&self, group: usize) -> u32 {
         let mut requests = self.requested_rules.iter();
