@@ -362,6 +362,7 @@ mod tests {
             ms: 1,
             detail: String::new(),
             wording: String::new(),
+            log_line: None,
             after: 0,
         };
 

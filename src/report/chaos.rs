@@ -68,18 +68,40 @@ pub struct ActionReport {
     pub command: String,
     /// How long it took, in milliseconds.
     pub ms: u64,
-    /// "done", "refused" (nothing happened), "failed", or "under way" (the run was aborted before its end).
-    pub outcome: String,
+    pub outcome: ActionOutcome,
     /// Why it was refused or failed.
     pub why: Option<String>,
+}
+
+/// How a command of a round has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ActionOutcome {
+    Done,
+    /// Nothing happened.
+    Refused,
+    Failed,
+    /// The run was aborted before its end.
+    #[default]
+    #[serde(rename = "under way")]
+    InProgress,
+}
+
+impl std::fmt::Display for ActionOutcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
 }
 
 impl RoundReport {
     /// The round in a line.
     pub fn summary_line(&self) -> String {
-        let describe = |a: &ActionReport| match a.outcome.as_str() {
-            "done" => a.command.clone(),
-            outcome => format!("{} ({outcome})", a.command),
+        let describe = |a: &ActionReport| {
+            if a.outcome == ActionOutcome::Done {
+                a.command.clone()
+            } else {
+                format!("{} ({})", a.command, a.outcome)
+            }
         };
         let actions = self.actions.iter().map(describe).collect::<Vec<_>>().join("; ");
         let recovery = match self.recovered_after_ms {
@@ -115,7 +137,7 @@ impl ChaosReport {
 
     /// The run in a line.
     pub fn summary(&self) -> String {
-        let done = |a: &&ActionReport| a.outcome == "done";
+        let done = |a: &&ActionReport| a.outcome == ActionOutcome::Done;
         let actions: usize = self.rounds.iter().map(|r| r.actions.iter().filter(done).count()).sum();
         let rebuilt = self.rounds.iter().filter(|r| r.rebuilt).count();
         let slowest = self

@@ -55,7 +55,7 @@ pub fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'stati
     page.append(player);
     for section in lab_sections {
         write_section_table(&mut page, section);
-        if section.title == "The lab" {
+        if section.style == SectionStyle::WithCharts {
             for model in lab.iter() {
                 timeline::write_incidents(&mut page, model);
                 write_charts(&mut page, model);
@@ -108,7 +108,7 @@ fn css_class(tone: Tone) -> &'static str {
 
 pub fn write_section_table(page: &mut Markup, section: &ReportSection) {
     let is_log = section.style == SectionStyle::Log;
-    if section.style == SectionStyle::Open {
+    if matches!(section.style, SectionStyle::Open | SectionStyle::WithCharts) {
         page.open("section", &[]).text_element("h2", &[], &section.title);
     } else {
         page.open("details", &[("class", &"folded")])

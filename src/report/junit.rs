@@ -19,6 +19,8 @@ pub(super) struct JunitCase {
     name: String,
     pub seconds: f64,
     status: TestStatus,
+    /// The `type` of its failure.
+    failure_type: &'static str,
 }
 
 impl JunitCase {
@@ -27,6 +29,7 @@ impl JunitCase {
             name: name.into(),
             seconds: ms as f64 / 1e3,
             status,
+            failure_type: "expectation",
         }
     }
 }
@@ -183,7 +186,10 @@ fn verdict_case(report: &Report) -> JunitCase {
         "sound" => TestStatus::Passed,
         other => TestStatus::Skipped(format!("{other}: {found}")),
     };
-    JunitCase::new("verdict", 0, status)
+    JunitCase {
+        failure_type: "promise",
+        ..JunitCase::new("verdict", 0, status)
+    }
 }
 
 fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
@@ -206,14 +212,9 @@ fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
             page.text_element("error", &[("message", why), ("type", &case.name)], why);
         }
         TestStatus::Failed { message, details } => {
-            let kind = if case.name == "verdict" {
-                "promise"
-            } else {
-                "expectation"
-            };
             page.text_element(
                 "failure",
-                &[("message", message), ("type", &kind)],
+                &[("message", message), ("type", &case.failure_type)],
                 &format!("{message}\n{details}"),
             );
         }

@@ -41,6 +41,8 @@ pub struct ReportSection {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SectionStyle {
     Open,
+    /// It is open, and the lab's incidents and charts follow it.
+    WithCharts,
     /// It is long, and shown on request.
     Folded,
     /// It is folded too, and its rows are lines of a log.
@@ -231,12 +233,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
         (0, 0) => String::new(),
         (passed, failed) => format!("{passed} held, {failed} did not"),
     };
-    let all = [
-        ("Lesson", to_string_or_empty(report.scenario.as_ref())),
-        (
-            "Summary",
-            to_string_or_empty(lab.shared.lesson().map(|script| &script.summary)),
-        ),
+    let facts = [
         (
             "PostgreSQL",
             format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source),
@@ -253,15 +250,18 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
         ("replab", report.replab.clone()),
     ];
 
-    let row = |(name, value): (&str, String)| ReportRow {
-        prose: name == "Summary",
-        ..ReportRow::plain([name, &value])
-    };
-    section(
-        "The lab",
-        &["", ""],
-        all.into_iter().filter(|(_, value)| !value.is_empty()).map(row),
-    )
+    let lesson = to_string_or_empty(report.scenario.as_ref());
+    let summary = to_string_or_empty(lab.shared.lesson().map(|script| &script.summary));
+    let mut rows = vec![
+        ReportRow::plain(["Lesson", &lesson]),
+        ReportRow {
+            prose: true,
+            ..ReportRow::plain(["Summary", &summary])
+        },
+    ];
+    rows.extend(facts.map(|(name, value)| ReportRow::plain([name, &value])));
+    rows.retain(|row| !row.cells[1].is_empty());
+    section("The lab", &["", ""], rows.into_iter()).with_style(SectionStyle::WithCharts)
 }
 
 /// The items of the lesson's "What to remember" text, if the lesson got that far.

@@ -142,7 +142,7 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
             .rounds
             .iter()
             .flat_map(|r| &r.actions)
-            .filter(|a| a.outcome == "done")
+            .filter(|a| a.outcome == replab_report::chaos::ActionOutcome::Done)
             .count();
         assert!(done >= 1, "{}", printed.out);
         assert!(

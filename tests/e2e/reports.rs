@@ -27,6 +27,7 @@ fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
         ms,
         detail: detail.into(),
         wording: String::new(),
+        log_line: None,
         after: 1,
     }
 }
@@ -327,7 +328,7 @@ fn failed_chaos_round_is_in_every_format() {
         at_ms: 2_000,
         command: "kill p".into(),
         ms: 30,
-        outcome: "done".into(),
+        outcome: replab_report::chaos::ActionOutcome::Done,
         why: None,
     };
 

@@ -56,6 +56,7 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
                 ms: 0,
                 detail: String::new(),
                 wording: String::new(),
+                log_line: None,
                 after: 1,
             },
         );

@@ -72,6 +72,7 @@ pub fn reads(script: &Script, at: usize) -> Lab {
         ms: 1_255,
         detail: text.clone(),
         wording: text,
+        log_line: None,
         after: 0,
     };
     let results = vec![result; at];

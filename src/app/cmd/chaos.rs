@@ -20,7 +20,7 @@ use replab_model::commands::admit::check_admission;
 use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{LabStage, Model, Op, OpId, Shared};
 use replab_report::Report;
-use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
+use replab_report::chaos::{ActionOutcome, ActionReport, ChaosReport, RoundReport};
 
 use crate::app::headless::RunMode;
 use crate::app::print::{self, print_message};
@@ -33,7 +33,6 @@ use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
 
 /// A command that takes longer counts as hung.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(COMMAND_TIMEOUT_MS);
-const IN_PROGRESS: &str = "under way";
 
 /// The command-line options, with the seed and the file for a failed run's scenario resolved.
 pub(in crate::app) struct ChaosOptions {
@@ -332,7 +331,7 @@ impl<'a> ChaosRun<'a> {
             WorkloadCommand::Resume.into(),
         ] {
             let report = self.run_command(&command).await?;
-            if report.outcome != "done" {
+            if report.outcome != ActionOutcome::Done {
                 return Err(format!(
                     "`{command}` on a healthy lab: {}",
                     report.why.unwrap_or_default()
@@ -374,7 +373,7 @@ impl<'a> ChaosRun<'a> {
         };
 
         if let Err(why) = check_admission(self.model(), command) {
-            "refused".clone_into(&mut report.outcome);
+            report.outcome = ActionOutcome::Refused;
             report.why = Some(why);
             return Ok((report, Vec::new()));
         }
@@ -472,7 +471,7 @@ impl<'a> ChaosRun<'a> {
 
     async fn run_repair_command(&mut self, command: &Command) -> InvariantResult {
         let (report, ids) = self.issue_command(command, repair::may_run_in_background).await?;
-        if report.outcome == IN_PROGRESS {
+        if report.outcome == ActionOutcome::InProgress {
             let index = self.current_round_report().repairs.len();
             self.pending_repairs.push((index, ids));
         }
@@ -541,14 +540,13 @@ fn update_report_if_finished(action: &mut ActionReport, ids: &[OpId], session: &
         .iter()
         .find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());
 
-    let outcome = if !finished {
-        IN_PROGRESS
+    action.outcome = if !finished {
+        ActionOutcome::InProgress
     } else if action.why.is_some() {
-        "failed"
+        ActionOutcome::Failed
     } else {
-        "done"
+        ActionOutcome::Done
     };
-    outcome.clone_into(&mut action.outcome);
     finished
 }
 

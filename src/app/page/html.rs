@@ -1,7 +1,7 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
 use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{QuizQuestion, Script, Step};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind};
 use replab_model::vocabulary::text::count_with_noun;
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::course::Language;
@@ -306,7 +306,7 @@ fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize
     if script
         .steps
         .get(task_step)
-        .is_none_or(|step| step.kind_name() != "task")
+        .is_none_or(|step| !matches!(step.kind, StepKind::Task(_)))
     {
         return;
     }

@@ -231,6 +231,12 @@ impl Member {
             &status.role
         }
     }
+
+    /// Whether Patroni reports that its server is running as a replica.
+    pub fn is_running_replica(&self) -> bool {
+        let is_replica = |status: &MemberStatus| status.state == "running" && status.role == "replica";
+        self.status.as_ref().is_some_and(is_replica)
+    }
 }
 
 /// What the lab knows of Patroni and etcd.

@@ -12,7 +12,7 @@ mod quantities;
 mod suggestion;
 mod words;
 
-pub use metric::Metric;
+pub use metric::{Metric, ReadingCommand};
 pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub(super) use words::format_log_line;
 

@@ -247,6 +247,7 @@ impl<'a> LessonRunner<'a> {
             ms,
             detail,
             wording: user_summary,
+            log_line: None,
             after,
         });
         if !script.is_fast_forwarding() {

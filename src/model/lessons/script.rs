@@ -386,12 +386,15 @@ impl Script {
     /// The metrics below the displayed text: those of `show`, or else those that its `holds` relies on. The metrics of
     /// a question belong to its answer.
     pub fn shown_metrics(&self) -> Vec<&Metric> {
-        let Some(step) = self.displayed_text_step().filter(|step| step.kind_name() != "ask") else {
+        let Some(step) = self
+            .displayed_text_step()
+            .filter(|step| !matches!(step.kind, StepKind::Ask(_)))
+        else {
             return Vec::new();
         };
 
         // A condition may name the fault that the learner is about to look for.
-        if !step.show.is_empty() || step.kind_name() == "task" || self.hides_faults() {
+        if !step.show.is_empty() || matches!(step.kind, StepKind::Task(_)) || self.hides_faults() {
             return step.show.iter().collect();
         }
         let mut metrics: Vec<&Metric> = step.holds.iter().map(Condition::metric).collect();

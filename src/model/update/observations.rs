@@ -4,7 +4,7 @@ use crate::cluster::archive::follow as archive;
 use crate::cluster::failover::{late_standbys, poll_standbys};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
-use crate::cluster::nodes::node::SampledPosition;
+use crate::cluster::nodes::node::{ReportedLink, SampledPosition};
 use crate::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use crate::cluster::nodes::{lifecycle, progress, roles, subscribers};
 use crate::cluster::patroni::observations as patroni;
@@ -286,11 +286,11 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
 
     let concerns = |n: &Node| sampled_node.is_none_or(|sampled| n.name == *sampled || n.follows(sampled));
     for status in model.view().replication_status_of(concerns) {
-        let word = match &status.link {
-            LinkStatus::Connected(state) => state.to_string(),
-            LinkStatus::LastKnown { .. } => "last known".to_owned(),
-            LinkStatus::Disconnected => "disconnected".to_owned(),
-            LinkStatus::Forked => "forked".to_owned(),
+        let link = match status.link {
+            LinkStatus::Connected(state) => ReportedLink::Connected(state),
+            LinkStatus::LastKnown { .. } => ReportedLink::LastKnown,
+            LinkStatus::Disconnected => ReportedLink::Disconnected,
+            LinkStatus::Forked => ReportedLink::Forked,
             LinkStatus::Unseen => continue,
         };
         let Some(upstream) = status.upstream.as_ref() else {
@@ -317,12 +317,12 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
 
         // A standby whose upstream lacks its WAL connects again and again, and never streams.
         let is_attempt = matches!(status.link, LinkStatus::Connected(state) if state != Stream::Streaming);
-        if is_attempt && node.reported.link == "disconnected" {
+        if is_attempt && node.reported.link == Some(ReportedLink::Disconnected) {
             continue;
         }
 
-        let reported = std::mem::replace(&mut node.reported.link, word.clone());
-        if reported == word || reported.is_empty() {
+        let reported = node.reported.link.replace(link);
+        if reported.is_none_or(|reported| reported == link) {
             continue;
         }
 

@@ -103,6 +103,11 @@ impl ControlError {
         }
     }
 
+    /// Whether `pg_hba.conf` rejects the connection, or has no line for it.
+    pub(crate) fn is_refusal_by_hba(&self) -> bool {
+        matches!(self, Self::Server(error) if error.code == "28000" && error.routine == "ClientAuthentication")
+    }
+
     /// The SQLSTATE, if the server gave one.
     pub fn sqlstate(&self) -> Option<&str> {
         match self {

@@ -22,8 +22,7 @@ pub(super) struct LoginProbe {
 impl LoginProbe {
     fn is_due(&self, now: Instant) -> bool {
         // Only a reload changes `pg_hba.conf`.
-        let needs_reload = |error: &ControlError| error.to_string().contains("pg_hba.conf");
-        if self.error.as_ref().is_some_and(needs_reload) {
+        if self.error.as_ref().is_some_and(ControlError::is_refusal_by_hba) {
             return false;
         }
 

@@ -2,7 +2,7 @@
 
 use replab_model::cluster::command::{Command, PrimaryEffect};
 use replab_model::cluster::nodes::sample::Role;
-use replab_model::lessons::condition::Condition;
+use replab_model::lessons::condition::{Condition, ReadingCommand};
 use replab_model::lessons::script::{Step, StepKind};
 
 use super::commit_setup::CommitSetup;
@@ -12,7 +12,7 @@ const WRITING_KEYWORDS: [&str; 6] = ["insert", "update", "delete", "create", "dr
 
 /// `run` and `setup` have the cluster's state at the step, and `has_verified` is the result of [`has_verified_after`].
 pub(super) fn explain(step: &Step, run: &DryRun, setup: &CommitSetup, has_verified: bool) -> Option<String> {
-    let needs_verify = |condition: &Condition| condition.metric().reading_command() == Some("verify");
+    let needs_verify = |condition: &Condition| condition.metric().reading_command() == Some(ReadingCommand::Verify);
     if let StepKind::Expect { condition, .. } = &step.kind
         && needs_verify(condition)
         && !has_verified

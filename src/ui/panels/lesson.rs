@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
 use replab_model::cluster::work::exam::Grade;
-use replab_model::lessons::script::{Script, Step};
+use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::{Model, Stamp};
 use replab_report::learner::{LearnerReport, format_time};
 use replab_scenario::recipes::related_recipes;
@@ -434,7 +434,7 @@ fn footer_lines(
 
     // The last check is shown only if it failed. It gets more lines if the lesson stopped for it, because the text
     // above no longer applies then.
-    let is_check = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
+    let is_check = |step: &Step| !step.is_text() && (step.has_check() || matches!(step.kind, StepKind::Wait { .. }));
     let last_check = script
         .steps
         .iter()

@@ -167,7 +167,7 @@ fn belief_style(patroni: &Patroni, member: &Member, theme: &Theme) -> Style {
     match member.process {
         ServiceState::Down => theme.bad,
         ServiceState::Running if patroni.passes_primary_check(&member.name) => theme.primary,
-        ServiceState::Running if member.belief() == "replica" => theme.standby,
+        ServiceState::Running if member.is_running_replica() => theme.standby,
         ServiceState::Running | ServiceState::Frozen => theme.warn,
     }
 }

@@ -4,6 +4,7 @@ use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
+use replab_model::cluster::command::LabCommand;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
@@ -78,7 +79,7 @@ fn describe_lost_writes(lost: u64) -> String {
 /// the first metric of an `observe` step; else that of `step_sentence`.
 fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
-    let loss = if step.kind_name() == "ask" {
+    let loss = if matches!(step.kind, StepKind::Ask(_)) {
         None
     } else {
         step.show.iter().find(|metric| metric.reports_loss(model))
@@ -121,7 +122,7 @@ fn is_freshly_verified(script: &Script) -> bool {
 
     let mut actions = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
     let verifies = |step: &Step| match &step.kind {
-        StepKind::Do(commands) => commands.iter().any(|command| command.to_string() == "verify"),
+        StepKind::Do(commands) => commands.contains(&LabCommand::Verify.into()),
         _ => false,
     };
     !matches!(script.steps[at].kind, StepKind::Ask(_)) && actions.any(verifies)

@@ -210,11 +210,19 @@ fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: St
         _ => step.headline(),
     };
 
-    let word = match step.kind_name() {
-        "expect" => "check",
-        "look" => "observe",
-        "reveal" => "answer",
-        other => other,
+    let word = match step.kind {
+        StepKind::Expect { .. } => "check",
+        StepKind::Observe(_) => "observe",
+        StepKind::Reveal(_) => "answer",
+        StepKind::Say(_)
+        | StepKind::Do(_)
+        | StepKind::Together(_)
+        | StepKind::Wait { .. }
+        | StepKind::Pause(_)
+        | StepKind::Sql(_)
+        | StepKind::Ask(_)
+        | StepKind::Task(_)
+        | StepKind::Goal { .. } => step.kind_name(),
     };
     (word, prose::collapse_whitespace(&text))
 }

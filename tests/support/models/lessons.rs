@@ -48,6 +48,7 @@ pub fn lesson() -> Lab {
                 ms: 0,
                 detail: String::new(),
                 wording: String::new(),
+                log_line: None,
                 after: 0,
             },
             StepResult {
@@ -55,6 +56,7 @@ pub fn lesson() -> Lab {
                 ms: 80,
                 detail: String::new(),
                 wording: String::new(),
+                log_line: None,
                 after: 0,
             },
             StepResult {
@@ -62,6 +64,7 @@ pub fn lesson() -> Lab {
                 ms: 310,
                 detail: "waiting was 8 after 0.3 s".into(),
                 wording: String::new(),
+                log_line: None,
                 after: 0,
             },
         ],
@@ -84,6 +87,7 @@ pub fn lesson_waits() -> Lab {
         ms: 900,
         detail: String::new(),
         wording: String::new(),
+        log_line: None,
         after: 0,
     });
     model
@@ -124,6 +128,7 @@ pub fn lesson_reveals() -> Lab {
         ms: 900,
         detail: "no commit waits after 0.9 s".into(),
         wording: String::new(),
+        log_line: None,
         after: 0,
     };
     script.results.extend([passed.clone(), passed]);
@@ -149,6 +154,7 @@ pub fn lesson_over() -> Lab {
         ms: 9_000,
         detail: "answered wrongly".into(),
         wording: String::new(),
+        log_line: None,
         after: 0,
     };
     script.results.push(text);
@@ -167,6 +173,7 @@ pub fn lesson_stopped() -> Lab {
         ms: 8_004,
         detail,
         wording: String::new(),
+        log_line: None,
         after: 0,
     });
     script.at = script.steps.len();

@@ -14,6 +14,7 @@ use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::standby_settings::Shortfall;
 use crate::cluster::symptom::{OngoingSymptom, Symptom};
 use crate::vocabulary::error_report::ErrorReport;
+use crate::vocabulary::terms::Stream;
 use crate::{Group, Lsn, NodeName, OpId, Stamp};
 
 /// A line of a server's log.
@@ -122,13 +123,22 @@ pub struct Node {
     pub reported: ReportedState,
 }
 
+/// The state of a standby's link, as far as the journal distinguishes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReportedLink {
+    Connected(Stream),
+    LastKnown,
+    Disconnected,
+    Forked,
+}
+
 /// What the journal last reported about a node, so that each change is logged once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportedState {
     /// Whether it can't be sampled.
     pub unreachable: bool,
     /// The state of its link to its upstream.
-    pub link: String,
+    pub link: Option<ReportedLink>,
     /// Whether it is a second primary.
     pub rival: bool,
     /// Whether its disk is full.

@@ -55,6 +55,7 @@ use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::failover::promotion;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
+use crate::cluster::nodes::node::ReportedLink;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::nodes::setup::{Setup, Source};
 use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
@@ -221,7 +222,7 @@ fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Opti
     store_upstream(model, name, upstream);
     // It doesn't stream from there yet. This makes the journal report when it does.
     if let Some(node) = model.node_mut(name) {
-        "disconnected".clone_into(&mut node.reported.link);
+        node.reported.link = Some(ReportedLink::Disconnected);
     }
     Some(Effect::Upstream(name.clone(), upstream.cloned()))
 }

@@ -9,7 +9,17 @@ use crate::cluster::nodes::topology::GroupName;
 use crate::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 use crate::lessons::condition::{ConditionError, suggestion, words};
 use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
+use crate::vocabulary::terms::worded;
 use crate::{Model, NodeName, Stamp};
+
+worded! {
+    /// A command that reads metrics that aren't live.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum ReadingCommand {
+        Diff = "diff",
+        Verify = "verify",
+    }
+}
 
 /// A quantity of a certain node, session, case or group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -77,7 +87,7 @@ impl Metric {
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
     pub(crate) fn last_measured_at(&self, model: Model) -> Option<Stamp> {
-        if self.reading_command()? == "diff" {
+        if self.reading_command()? == ReadingCommand::Diff {
             return model.shared.copies.is_some().then_some(model.shared.compared_at);
         }
         if !self.belongs_to_group(model) {
@@ -87,12 +97,14 @@ impl Metric {
     }
 
     /// The command that reads it, if it isn't live.
-    pub fn reading_command(&self) -> Option<&'static str> {
+    pub fn reading_command(&self) -> Option<ReadingCommand> {
         match self.quantity.name {
-            "copies" => Some("diff"),
+            "copies" => Some(ReadingCommand::Diff),
             // Only `verify` finds these out.
             "lost" | "acked_lost" | "stranded" | "verdict" | "present" | "missing" | "only_on" | "lost_if_it_loses"
-            | "rows" | "differing" | "unexpected_rows" | "only_here" | "not_arrived" | "overwritten" => Some("verify"),
+            | "rows" | "differing" | "unexpected_rows" | "only_here" | "not_arrived" | "overwritten" => {
+                Some(ReadingCommand::Verify)
+            }
             _ => None,
         }
     }
@@ -115,7 +127,7 @@ impl Metric {
 
         let counts_losses = ["lost", "acked_lost", "stranded"].contains(&self.quantity.name);
         match &model.verification {
-            Some(verification) if command == "verify" => {
+            Some(verification) if command == ReadingCommand::Verify => {
                 verification.primary != model.primary || (counts_losses && !verification.evaluated)
             }
             _ => false,

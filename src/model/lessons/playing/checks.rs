@@ -25,13 +25,22 @@ pub(super) enum WatchResult {
 pub(super) struct CheckEvidence {
     pub detail: String,
     pub wording: String,
+    /// The line that a condition on a server's log has found.
+    pub log_line: Option<String>,
 }
 
 impl LessonRunner<'_> {
     pub(super) fn poll_check_step(&mut self, condition: Condition, within_ms: u64, hold_for_ms: u64) -> bool {
         match self.poll_conditions(&[condition], within_ms, hold_for_ms) {
             WatchResult::Pending => false,
-            WatchResult::Held(evidence) => self.finish_with_summary(true, evidence.detail, evidence.wording),
+            WatchResult::Held(evidence) => {
+                let step = self.script().at;
+                let continues = self.finish_with_summary(true, evidence.detail, evidence.wording);
+                if let Some(result) = self.script_mut().results.get_mut(step) {
+                    result.log_line = evidence.log_line;
+                }
+                continues
+            }
             WatchResult::Missed(evidence) => self.on_check_failed(evidence),
         }
     }
@@ -189,7 +198,13 @@ impl LessonRunner<'_> {
             format!("{} s", waited_ms / 1_000)
         };
 
+        let log_line = values.iter().find_map(|(condition, value)| match value {
+            QuantityValue::Lines(lines) if condition.looks_for_log_line() => lines.last().cloned(),
+            _ => None,
+        });
+
         CheckEvidence {
+            log_line,
             detail: format!("{} (after {waited_ms} ms){recent_log_text}", details.join("; ")),
             wording: format!("{}, after {waited}", wording.join("; ")),
         }

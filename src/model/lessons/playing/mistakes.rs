@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepProgress};
+use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepKind, StepProgress};
 use crate::{Model, Node, NodeName};
 
 impl LessonRunner<'_> {
@@ -133,7 +133,8 @@ impl LessonRunner<'_> {
 
     /// Whether only the lesson's closing texts remain, which say nothing about the cluster.
     fn only_texts_remain(&self) -> bool {
-        let is_general = |step: &Step| step.kind_name() == "say" && step.highlights.is_empty() && step.show.is_empty();
+        let is_general =
+            |step: &Step| matches!(step.kind, StepKind::Say(_)) && step.highlights.is_empty() && step.show.is_empty();
         self.script().steps[self.script().at..].iter().all(is_general)
     }
 

@@ -142,6 +142,7 @@ impl LessonRunner<'_> {
     fn on_test_failed(&mut self, why: String) -> bool {
         if !self.script().is_interactive() {
             return self.finish_missed_goal(CheckEvidence {
+                log_line: None,
                 detail: why.clone(),
                 wording: why,
             });

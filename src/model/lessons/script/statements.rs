@@ -54,12 +54,7 @@ impl Script {
             let StepKind::Expect { condition, .. } = &self.steps[at].kind else {
                 return None;
             };
-            let result = self
-                .results
-                .get(at)
-                .filter(|result| result.ok && condition.looks_for_log_line())?;
-            let (_, quoted) = result.detail.split_once("it is \"")?;
-            let (line, _) = quoted.rsplit_once('"')?;
+            let line = self.results.get(at)?.log_line.as_deref()?;
             Some((condition.node()?, line))
         })
     }

@@ -311,6 +311,9 @@ pub struct StepResult {
     /// `detail` worded for the user; empty if there is no such wording.
     #[serde(rename = "told", default, skip_serializing_if = "String::is_empty")]
     pub wording: String,
+    /// The line of a server's log that it has found, if it looks for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_line: Option<String>,
     /// How many journal entries there were when it ended: its position among them.
     pub after: usize,
 }
