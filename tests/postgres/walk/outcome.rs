@@ -44,6 +44,7 @@ impl Walk {
         if archive_directory(&self.harness).is_none() {
             return;
         }
+        self.harness.quiesce_writer().await;
         if self
             .harness
             .model()

@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use replab_model::cluster::cause_name::CauseName;
 use replab_model::cluster::command::Command;
+use replab_model::cluster::log::known_errors::Remedy;
+use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::{Lab, Model};
 
 use super::{PATIENCE, Walk};
@@ -14,6 +16,8 @@ const MAX_STEPS: usize = 30;
 const MAX_REPEATS: usize = 2;
 /// Without advice, the cluster must recover on its own within this time. It is longer than `wal_sender_timeout`.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(100);
+/// Patroni rewinds a node well within this time, if it can.
+const REWIND_TIME: Duration = Duration::from_secs(40);
 /// A user needs this long to read advice, or to believe that the cluster is healthy.
 const READING_TIME: Duration = Duration::from_millis(1_500);
 
@@ -32,9 +36,13 @@ fn advice_of(lab: &Lab, goal: Goal) -> Vec<Command> {
 
 /// No lab command enables a subscription, so the advice is SQL.
 fn fixes_for_disabled_subscriptions(lab: &Lab) -> impl Iterator<Item = Command> {
+    shell_fixes(lab, |problem| problem.cause == CauseName::SubscriptionDisabled)
+}
+
+fn shell_fixes(lab: &Lab, is_wanted: fn(&Diagnosis) -> bool) -> impl Iterator<Item = Command> {
     let problems = lab.status().nodes.into_iter().flat_map(|node| node.problems);
     problems
-        .filter(|problem| problem.cause == CauseName::SubscriptionDisabled)
+        .filter(is_wanted)
         .flat_map(|problem| problem.fix)
         .map(|line| format!("shell {} {}", line.node, line.script).parse().unwrap())
 }
@@ -68,6 +76,10 @@ impl Walk {
 
             let mut lasting = advice_of(self.lab(), goal);
             lasting.retain(|command| advice.contains(command));
+            // No lab command rebuilds a node under Patroni, so the advice is `patronictl reinit`.
+            if lasting.is_empty() && self.harness.model().patroni.is_some() && last_step_at.elapsed() > REWIND_TIME {
+                lasting.extend(shell_fixes(self.lab(), |problem| problem.remedy == Remedy::Rebuild));
+            }
             let Some(command) = self.rng.pick(&lasting) else {
                 continue;
             };

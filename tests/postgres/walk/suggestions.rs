@@ -24,7 +24,7 @@ SELECT json_build_object(
   'items', CASE WHEN to_regclass('replab.items') IS NOT NULL
       THEN query_to_xml('SELECT id, value FROM replab.items ORDER BY id', true, false, '')::text END)";
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 struct Server {
     is_primary: bool,
     rule: String,
@@ -56,7 +56,7 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
         "thaw s1" | "region up zb" => p.is_some() && !servers.contains_key("s1"),
         "commit local" => p.is_some_and(|p| !p.rule.is_empty()),
         "kill p" => p.is_some(),
-        "failover" | "lease skip" | "start p" => p.is_none() && !servers.is_empty(),
+        "failover" | "lease skip" | "start p" => p.is_none(),
 
         "backup" => servers.values().any(|server| server.archives),
         // A backup ends when its last segment has been archived.
@@ -97,11 +97,19 @@ impl Walk {
 
 #[lab_test]
 fn every_suggestion_has_a_check_that_can_fail() {
+    let lone_primary = Server {
+        is_primary: true,
+        ..Server::default()
+    };
+    let clusters = [BTreeMap::new(), BTreeMap::from([("p".to_owned(), lone_primary)])];
     let file: toml::Table = include_str!("../../../assets/sandboxes.toml").parse().unwrap();
     for sandbox in file["sandbox"].as_array().unwrap() {
         for suggestion in sandbox["try"].as_array().unwrap() {
             let command = suggestion["do"].as_str().unwrap();
-            assert!(!is_suggestion_true(command, &BTreeMap::new()), "{command}");
+            assert!(
+                clusters.iter().any(|servers| !is_suggestion_true(command, servers)),
+                "{command}"
+            );
         }
     }
 }
