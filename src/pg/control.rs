@@ -65,6 +65,8 @@ struct ControlInner {
     access: Mutex<ConnectParams>,
     /// Locked while connecting, so that two callers don't both connect.
     state: AsyncMutex<ConnectionState>,
+    /// It outlasts a session, because people often restart a server right after an edit.
+    files: Mutex<Option<file_edits::FileHistory>>,
 }
 
 #[derive(Debug)]
@@ -115,6 +117,7 @@ impl Control {
             shared: Arc::new(ControlInner {
                 access,
                 state: AsyncMutex::default(),
+                files: Mutex::default(),
             }),
             deadline: CALL_TIMEOUT,
         }

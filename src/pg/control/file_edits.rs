@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use replab_model::cluster::nodes::inspection::{UnappliedEdit, UnappliedReason};
-use replab_model::escape_control_chars;
+use replab_model::{escape_control_chars, lock_ignoring_poison};
 use tokio_postgres::Row;
 
 use crate::control::session::ControlSession;
@@ -15,9 +15,11 @@ const MAX_EDITS: usize = 3;
 /// A setting's name and its value.
 type Assignment = (Option<String>, Option<String>);
 
-/// What a session has seen of its server's files.
+/// What the lab has seen of a server's files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FileHistory {
+    /// It changes when the data directory is replaced or rewound, which brings another server's files.
+    directory_stamp: String,
     fingerprint: String,
     /// The lines that the files had at first, or that were in force at some time. If a later change overrides one of
     /// these, nobody is waiting for it to take effect.
@@ -35,15 +37,18 @@ impl Control {
     pub async fn unapplied_edits(&self) -> Result<Vec<UnappliedEdit>, ControlError> {
         self.with_shared_session(async |session| {
             let statement = session.statement(files::FINGERPRINT).await?;
-            let fingerprint: String = session.client.query_one(&statement, &[]).await?.try_get(0)?;
-            let earlier = session.cache().files.clone();
-            let history = match earlier {
+            let row = session.client.query_one(&statement, &[]).await?;
+            let directory_stamp: String = row.try_get("directory_stamp")?;
+            let fingerprint: String = row.try_get("fingerprint")?;
+
+            let earlier = lock_ignoring_poison(&self.shared.files).clone();
+            let history = match earlier.filter(|history| history.directory_stamp == directory_stamp) {
                 Some(history) if history.fingerprint == fingerprint => history,
-                earlier => compare_files(session, fingerprint, earlier).await?,
+                earlier => compare_files(session, directory_stamp, fingerprint, earlier).await?,
             };
 
             let edits = history.edits.clone();
-            session.cache().files = Some(history);
+            *lock_ignoring_poison(&self.shared.files) = Some(history);
             Ok(edits)
         })
         .await
@@ -52,6 +57,7 @@ impl Control {
 
 async fn compare_files(
     session: &ControlSession,
+    directory_stamp: String,
     fingerprint: String,
     earlier: Option<FileHistory>,
 ) -> Result<FileHistory, ControlError> {
@@ -77,6 +83,7 @@ async fn compare_files(
 
     edits.truncate(MAX_EDITS);
     Ok(FileHistory {
+        directory_stamp,
         fingerprint,
         settled,
         edits,

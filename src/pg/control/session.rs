@@ -15,7 +15,6 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
-use super::file_edits::FileHistory;
 use super::login_probe::LoginProbe;
 use crate::connect::PgConnection;
 use crate::secret::Secret;
@@ -38,7 +37,6 @@ pub(super) struct SampleCache {
     /// When the server had last read its files, and what they said.
     pub(super) loaded: Option<(SystemTime, LoadedSettings)>,
     pub(super) login_probe: Option<LoginProbe>,
-    pub(super) files: Option<FileHistory>,
     /// The timeline that the server last wrote, and where that forked off.
     pub(super) fork: Option<(u32, Option<Lsn>)>,
     pub(super) names: SenderNames,

@@ -125,10 +125,12 @@ pub const COMPARED_LINES: &str = concat!(
     "SELECT file, line, name, value, is_expected IS TRUE AS is_expected, state, remark FROM compared"
 );
 
-/// A text that changes whenever the result of [`COMPARED_LINES`] may have changed. It costs far less.
+/// `fingerprint` changes whenever the result of [`COMPARED_LINES`] may have changed, and costs far less.
+/// `directory_stamp` changes when the data directory is copied or rewound, which writes `pg_ident.conf` again.
 pub const FINGERPRINT: &str = "\
 SELECT concat(pg_conf_load_time(), (pg_stat_file(current_setting('hba_file'), true)).modification,
-    ARRAY(SELECT f FROM pg_show_all_file_settings() f))";
+    ARRAY(SELECT f FROM pg_show_all_file_settings() f)) AS fingerprint,
+    concat((pg_stat_file(current_setting('ident_file'), true)).change) AS directory_stamp";
 
 /// The first reason why the configuration files aren't in force, as a sentence; NULL if they are. It doesn't ask for a
 /// reload that would lock out all clients.

@@ -13,6 +13,7 @@ everywhere! { WriterPlan::default();
     each_line_gets_its_true_reason [as_processes: Short, in_docker_18: Extended];
     edit_that_a_command_of_the_lab_overrides_later_is_no_warning;
     included_files_count_too;
+    overridden_edit_is_a_warning_also_after_a_restart;
 }
 
 /// The remark on the line of p's files that begins like this; None if `files` leaves the line out.
@@ -105,5 +106,40 @@ async fn included_files_count_too(mut harness: Harness) {
 
     harness.command("set synchronous_commit off").await;
     harness.assert_mentions("`commit ");
+    harness.close().await;
+}
+
+async fn overridden_edit_is_a_warning_also_after_a_restart(mut harness: Harness) {
+    // The first warning shows that the lab has read the files.
+    append(&mut harness, "temp_buffers = 9MB").await;
+    until_cause(&mut harness, "p", "not-reloaded").await;
+
+    for script in [
+        "psql -c 'ALTER SYSTEM SET work_mem = 5000'; echo 'work_mem = 1GB' >> $PGDATA/postgresql.conf; pg_ctl reload",
+        "echo 'port = 1234' >> $PGDATA/postgresql.conf; pg_ctl restart",
+    ] {
+        harness.command(&format!("shell p {script}")).await;
+    }
+    let names_port = |lab: &Lab| {
+        findings(lab, "p")
+            .into_iter()
+            .find(|found| found.evidence.iter().any(|line| line.contains("port")))
+    };
+    let diagnosis = harness.until_lab("a warning about the port", names_port).await;
+    assert_eq!(
+        (diagnosis.cause.word(), diagnosis.evidence.len()),
+        ("setting-overridden", 2)
+    );
+
+    // A new copy brings those lines to another node, where nobody has written them.
+    for command in [
+        "kill s1",
+        "rejoin s1 rebuild",
+        "shell s1 echo wal_sender_timeout = 61s >> $PGDATA/postgresql.conf",
+    ] {
+        harness.command(command).await;
+    }
+    let diagnosis = until_cause(&mut harness, "s1", "not-reloaded").await;
+    assert_eq!(diagnosis.evidence.len(), 1, "{diagnosis:?}");
     harness.close().await;
 }
