@@ -188,7 +188,7 @@ impl Model<'_> {
         } else if finding.node.has_failed() && self.rival_primaries().next().is_none() && is_safe() {
             Step::with_warning(
                 HandoverCommand::Failover { allow_loss: false },
-                "replaces it instead, and loses any asynchronous writes that haven't reached a standby",
+                "replaces the primary instead, and loses any asynchronous writes that haven't reached a standby",
             )
         } else {
             return None;

@@ -122,6 +122,10 @@ impl Model<'_> {
         self.add_refused_backup(finding, &mut diagnosis);
         self.adapt_to_patroni(finding, &mut diagnosis);
         self.avoid_second_primary(finding.node, &mut diagnosis);
+        if self.needs_start_after_correction(finding, &diagnosis) {
+            diagnosis.explanation +=
+                " Then run `pg_ctl start`. Until you do, this shows the error of the last attempt.";
+        }
         if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {
             diagnosis.explanation += &self.warn_of_rebuild(finding.node);
         }
@@ -142,6 +146,14 @@ impl Model<'_> {
         let mut primaries = self.primary_node().into_iter().chain(self.rival_primaries());
         let other = primaries.find(|other| other.name != node.name && other.is_primary() && other.is_running())?;
         Some(other.name.clone())
+    }
+
+    /// Whether the user has to correct a file by hand, and may simply start the server afterwards.
+    fn needs_start_after_correction(self, finding: &Finding, diagnosis: &Diagnosis) -> bool {
+        let is_about_files = matches!(diagnosis.remedy, Remedy::ChangeSetting | Remedy::ChangeHba)
+            || diagnosis.cause == CauseName::RecoveryConf;
+        let may_start = self.patroni.is_none() && self.primary_besides(finding.node).is_none();
+        finding.symptom == Symptom::Down && diagnosis.fix.is_empty() && is_about_files && may_start
     }
 
     /// Keeps a fix from starting a second primary.

@@ -127,7 +127,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: CauseName::HbaNoEntry,
         patterns: &[r#"no pg_hba.conf entry for replication connection from host "{host}", user "{user}""#],
         explanation: "No line in {upstream}'s pg_hba.conf allows {user} to connect for replication. In the database \
-            column, `all` doesn't include replication.",
+            column, `all` doesn't include replication. Check the role's name first, because a role that doesn't exist \
+            gets the same error.",
         remedy: Remedy::ChangeHba,
         commands: &[
             (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
@@ -176,8 +177,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: CauseName::NoPassword,
         patterns: &["no password supplied"],
-        explanation: "{upstream} is asking for a password, and {node} has none for this user. A password file is \
-            ignored unless its mode is 0600.",
+        explanation: "{upstream} is asking for a password, and {node} has none for this user. Its password file needs a line \
+            such as `*:*:*:USER:PASSWORD`, and is ignored unless its mode is 0600. The fix corrects that mode, and \
+            connects as replab_repl.",
         remedy: Remedy::Repoint,
         commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
         inspect: Some("ls -lA ~ | grep pgpass || echo no password file"),
@@ -271,8 +273,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: CauseName::SlotMissing,
         patterns: &[r#"replication slot "{slot}" does not exist"#],
-        explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. Slots are not replicated, \
-            but pg_basebackup and pg_rewind copy that setting. The fix makes {node} use a slot of its own.",
+        explanation: "{node}'s primary_slot_name is {slot}, but {upstream} has no such slot. It may have been dropped, or \
+            be on another server, because slots are not replicated. The fix makes {node} use a slot of its own.",
         commands: USE_OWN_SLOT,
         remedy: Remedy::Repoint,
         lab_command: FOLLOW,
@@ -487,8 +489,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: CauseName::RecoveryConf,
         patterns: &[r#"using recovery command file "recovery.conf" is not supported"#],
         explanation: "Since PostgreSQL 12 the recovery.conf settings belong in postgresql.conf. Move them there, \
-            especially any recovery target, and leave out standby_mode. Then create recovery.signal for a restore, \
-            or standby.signal for a standby.",
+            especially any recovery target, and leave out standby_mode. Then delete recovery.conf, and create \
+            recovery.signal for a restore, or standby.signal for a standby.",
         remedy: Remedy::Inspect,
         commands: &[(Own, "grep -v conninfo $PGDATA/recovery.conf")],
         ..RUNNING
