@@ -139,17 +139,8 @@ impl PairReporter {
             return;
         }
 
-        let text = command.to_string();
-        // These commands end in free text, which is not sent.
-        let kept_words = match text.split(' ').next() {
-            Some("ddl") => 1,
-            Some("sql" | "file" | "set" | "shell") => 2,
-            _ => usize::MAX,
-        };
-
-        let reported = text.split(' ').take(kept_words).collect::<Vec<_>>().join(" ");
         self.progress.send_modify(|progress| {
-            progress.commands.push(reported);
+            progress.commands.push(command.without_free_text());
             progress
                 .commands
                 .drain(..progress.commands.len().saturating_sub(MAX_COMMANDS));

@@ -27,6 +27,7 @@ mod link;
 mod member;
 mod node;
 pub(crate) mod patroni;
+mod redaction;
 mod region;
 mod restore;
 mod rule;
