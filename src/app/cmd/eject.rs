@@ -10,6 +10,7 @@ use color_eyre::eyre::{Result, bail};
 use replab_model::cluster::nodes::snapshot::ClusterSnapshot;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_model::vocabulary::text::shell_quote_if_needed;
 use replab_model::{Lab, POSTGRES, escape_control_chars};
 use replab_pg::quote::is_setting_name;
 use replab_pg::{Secret, versions};
@@ -122,16 +123,30 @@ fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, imag
     };
 
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
-    // PostgreSQL reads its settings from this directory, as another user.
-    std::fs::set_permissions(dir, Permissions::from_mode(0o755))
-        .map_err(|e| format!("can't make {name} readable: {e}"))?;
+    let access = let_others_read(dir);
     for file in plan.files() {
         write_ejected_file(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
     }
 
-    Ok(format!(
-        "Wrote {name}. Read {name}/README.md, or start it: cd {name} && docker compose up -d (older: docker-compose up -d)"
-    ))
+    let quoted = shell_quote_if_needed(&name.to_string());
+    let mut text = format!(
+        "Wrote {name}. Read {name}/README.md, or start it: cd {quoted} && docker compose up -d (older: docker-compose up -d)"
+    );
+    if access.is_err() {
+        text += &format!(". PostgreSQL can't read that folder until its owner runs: chmod go+rx {quoted}");
+    }
+    Ok(text)
+}
+
+/// PostgreSQL reads its settings from this directory, as another user. Fails if a permission is missing, and only the
+/// directory's owner could add it.
+fn let_others_read(dir: &Path) -> std::io::Result<()> {
+    const READ_AND_SEARCH: u32 = 0o055;
+    let mode = dir.metadata()?.permissions().mode();
+    if mode & READ_AND_SEARCH == READ_AND_SEARCH {
+        return Ok(());
+    }
+    std::fs::set_permissions(dir, Permissions::from_mode(mode | READ_AND_SEARCH))
 }
 
 /// Image and setting names go into the files unquoted, and a recording is untrusted input.
