@@ -86,7 +86,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("grade", &[COURSE, OUTPUT]),
             ("export", &[&["quiet", "theme"]]),
             ("new", &[&["quiet"]]),
-            ("check", &[CONSENT, OUTPUT]),
+            ("check", &[COURSE, CONSENT, OUTPUT]),
             ("schema", &[]),
         ],
     ),
