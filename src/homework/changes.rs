@@ -15,6 +15,7 @@ const ADD_EDITION: &str =
 /// `script` is the lesson that the hand-in was graded by, with its results, and `pairs` are the steps that counted.
 pub(super) fn flags(choice: &Choice, script: &Script, pairs: &[Pair], played: &ReplayedHandIn) -> Vec<Flag> {
     let mut flags = Vec::from_iter(changed_lesson_flag(choice, script, pairs, played));
+    flags.extend(kept_answer_flag(choice, script, played));
     if choice.is_substitute {
         let why = format!(
             "the student played the built-in lesson, whose questions or tasks differ from those of {}. The steps that both \
@@ -24,6 +25,29 @@ pub(super) fn flags(choice: &Choice, script: &Script, pairs: &[Pair], played: &R
         flags.push(Flag::new(FlagKind::OtherEdition, why));
     }
     flags
+}
+
+/// The teacher may only have corrected the question, and would then expect the main edition's answer to count.
+fn kept_answer_flag(choice: &Choice, script: &Script, played: &ReplayedHandIn) -> Option<Flag> {
+    if !choice.is_teachers_other_edition() {
+        return None;
+    }
+    let main = choice.main.script_for(played);
+    let pairs = Outline::of(main).pair_questions(&Outline::of(script));
+    let pair = pairs.iter().find(|pair| {
+        !pair.is_doubtful && pair.asks_something_else(main, script) && first_answer(script, pair.theirs).is_some()
+    })?;
+
+    let why = format!(
+        "{} has another wording and another answer in {}, so the answer in {} counts. If that one is wrong, correct it there",
+        describe_step(script, pair.theirs),
+        choice.main.file_name(),
+        choice.edition.file_name(),
+    );
+    Some(Flag {
+        needs_attention: true,
+        ..Flag::new(FlagKind::ChangedLesson, why)
+    })
 }
 
 fn changed_lesson_flag(choice: &Choice, script: &Script, pairs: &[Pair], played: &ReplayedHandIn) -> Option<Flag> {

@@ -69,6 +69,11 @@ impl LessonEdition {
         self.scenario.script.file_stem()
     }
 
+    /// Its path as the teacher has named it, or its name if it is built in.
+    pub fn file_name(&self) -> &str {
+        &self.scenario.script.name
+    }
+
     pub fn title(&self) -> &str {
         &self.scenario.script.title
     }

@@ -11,6 +11,7 @@ use replab_report::learner::LearnerReport;
 use crate::attempts::{GradedStep, Outcome};
 use crate::edition::LessonEdition;
 use crate::lessons::Choice;
+use crate::merged_files::Regrade;
 use crate::pairing::{Outline, Pair, task_of_goal};
 use crate::{Flag, ReplayedHandIn, changes};
 
@@ -24,6 +25,7 @@ pub(super) struct Evaluation {
     /// Whether the questions and tasks were those that the teacher has set.
     pub is_same_work: bool,
     pub flags: Vec<Flag>,
+    pub regrade: Regrade,
 }
 
 /// What a lesson's column says about it. Of the editions that were played, the greatest is shown.
@@ -90,11 +92,24 @@ impl Choice<'_> {
             summary: self.summary(&learner),
             is_same_work: !self.is_substitute && self.edition.has_work_of(played),
             flags: changes::flags(self, &script, &pairs, played),
+            regrade: self.regrade(&learner, played),
             learner,
             outcomes,
             outline,
             question_positions,
         }
+    }
+
+    /// Compares a hand-in's results with those that its own edition would give it.
+    fn regrade(&self, corrected: &LearnerReport, played: &ReplayedHandIn) -> Regrade {
+        if !self.is_teachers_other_edition() {
+            return Regrade::default();
+        }
+        let as_played = Choice {
+            main: self.edition,
+            ..*self
+        };
+        Regrade::between(&as_played.evaluate(played).learner, corrected)
     }
 
     fn summary(&self, learner: &LearnerReport) -> EditionSummary {
@@ -147,7 +162,9 @@ impl Choice<'_> {
             step.points = *points;
 
             let is_certain = !pair.is_doubtful && !pair.has_guessed_choices;
-            if is_certain && corrects_answers && !asks_for_cause(original, pair.theirs) {
+            let keeps_answer = asks_for_cause(original, pair.theirs)
+                || (self.is_teachers_other_edition() && pair.asks_something_else(main, original));
+            if is_certain && corrects_answers && !keeps_answer {
                 step.name.clone_from(name);
                 step.kind.clone_from(kind);
             }

@@ -80,6 +80,7 @@ impl GradedFile {
         let result = &mut self.result;
         result.lesson = Some(choice.name().to_owned());
         result.flags.extend(evaluation.flags);
+        result.regrade = evaluation.regrade;
         result.outline = evaluation.outline;
         result.question_positions = evaluation.question_positions;
         result.part.outcomes = evaluation.outcomes;

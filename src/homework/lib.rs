@@ -13,6 +13,7 @@ mod edition;
 mod evaluation;
 mod graded_file;
 mod lessons;
+mod merged_files;
 mod pairing;
 pub mod render;
 mod replay;
@@ -212,6 +213,8 @@ pub struct GradedHandIn {
     /// The position in the lesson's main edition of each question of `learner`.
     #[serde(skip)]
     question_positions: Vec<usize>,
+    #[serde(skip)]
+    regrade: merged_files::Regrade,
 }
 
 impl GradedHandIn {

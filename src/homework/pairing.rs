@@ -51,6 +51,18 @@ pub(super) struct Pair {
 }
 
 impl Pair {
+    /// Whether both the question's text and its answer differ, so that it probably asks something else.
+    pub fn asks_something_else(&self, ours: &Script, theirs: &Script) -> bool {
+        let questions = ours
+            .question_at_step(self.ours)
+            .zip(theirs.question_at_step(self.theirs));
+        questions.is_some_and(|(ours, theirs)| {
+            let has_same_text = letters_and_digits(&ours.text) == letters_and_digits(&theirs.text);
+            let has_same_answer = self.choices.get(theirs.answer) == Some(&Some(ours.answer));
+            !has_same_text && !has_same_answer
+        })
+    }
+
     /// Their result, with our number for the choice.
     pub fn translate(&self, record: StepRecord) -> StepRecord {
         StepRecord {

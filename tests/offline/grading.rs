@@ -103,7 +103,9 @@ impl Desk {
 
     fn stdout(&self, args: &str) -> String {
         let output = self.run(args);
-        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        let messages = String::from_utf8_lossy(&output.stderr);
+        let has_warning = messages.lines().any(|line| !line.contains(MERGED));
+        assert!(output.status.success() && !has_warning, "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -127,6 +129,8 @@ impl Desk {
     }
 }
 
+/// The note about files that share a column.
+const MERGED: &str = "graded as one lesson";
 const HW: &str = " --lesson hw.toml";
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 const ONE_LESSON_COURSE: &str = "title = 'C'\npart = [{ title = 'P', lessons = 'hw.toml' }]";

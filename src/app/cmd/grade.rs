@@ -62,6 +62,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         print(&render_text(&grades))?;
     }
 
+    for note in lessons.describe_merged_files(&grades) {
+        print_message(&note)?;
+    }
     warn_of_impossible_offsets(&course)?;
     for warning in &extension_warnings.shown {
         print_message(&format!("{warning}\n"))?;

@@ -227,3 +227,42 @@ fn an_answer_from_an_edition_with_another_setup_needs_attention() {
     desk.write("new.toml", &edited(&other_setup, "answer = 2", "answer = 1"));
     assert_eq!(desk.outcome(" --lesson new.toml hw.toml"), json!([3, 5, true]));
 }
+
+#[test]
+fn a_question_with_another_text_and_answer_keeps_the_played_editions_answer() {
+    let desk = Desk::new(&[("a", played("A", 1, 1))]);
+    for (text, answer, expected) in [
+        ("Which one?", "answer = 1", json!([5, 5, true])),
+        ("Which one?", "answer = 2", json!([5, 5, false])),
+        ("which", "answer = 1", json!([3, 5, true])),
+    ] {
+        desk.write(
+            "new.toml",
+            &edited(LESSON, "Which?", text).replace("answer = 2", answer),
+        );
+        assert_eq!(desk.outcome(" --lesson new.toml hw.toml"), expected, "{text} {answer}");
+    }
+}
+
+#[test]
+fn merged_files_are_named_with_the_students_who_gain_and_lose() {
+    let desk = Desk::new(&[
+        ("a", played("A", 1, 1)),
+        ("b", played("B", 2, 0)),
+        ("c", played("C", 3, 0)),
+    ]);
+    desk.write("new.toml", &edited(LESSON, "answer = 2", "answer = 1"));
+    desk.write("copy.toml", &copy_of(LESSON).text);
+    let note = |files: &str| String::from_utf8(desk.run(&format!("grade in --lesson {files}")).stderr).unwrap();
+
+    let regraded = note("new.toml hw.toml");
+    for part in ["of new.toml", "\"Which?\"", "2 students gain", "1 loses"] {
+        assert!(regraded.contains(part), "{regraded}");
+    }
+    let unchanged = note("hw.toml new.toml");
+    assert!(
+        unchanged.contains("of hw.toml") && !unchanged.contains("Which?"),
+        "{unchanged}"
+    );
+    assert_eq!(note("hw.toml copy.toml"), "");
+}

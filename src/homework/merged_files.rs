@@ -1,0 +1,80 @@
+//! Tells the teacher which files were graded as one lesson, and what that has changed.
+
+use std::collections::BTreeSet;
+
+use replab_model::vocabulary::text::{clip_chars, count_with_noun, joined, singular_or_plural};
+use replab_report::learner::LearnerReport;
+
+use crate::{Grades, Lessons};
+
+/// What the main edition's answers and points have changed in a hand-in of another edition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Regrade {
+    /// Negative for a loss.
+    gained_points: i64,
+    /// The questions whose answer was right by one edition, and wrong by the other.
+    questions: Vec<String>,
+}
+
+impl Regrade {
+    pub fn between(as_played: &LearnerReport, corrected: &LearnerReport) -> Self {
+        let pairs = as_played.questions.iter().zip(&corrected.questions);
+        let changed = pairs.filter(|(before, after)| before.right != after.right);
+        Self {
+            gained_points: i64::from(corrected.points) - i64::from(as_played.points),
+            questions: changed.map(|(_, after)| after.question.clone()).collect(),
+        }
+    }
+}
+
+impl Lessons {
+    /// A note for each lesson that has several files. A student's copy of the main file only counts as another file if
+    /// that changes someone's points.
+    pub fn describe_merged_files(&self, grades: &Grades) -> Vec<String> {
+        let mut notes = Vec::new();
+        for lesson in &self.0 {
+            let results = grades
+                .students
+                .iter()
+                .filter_map(|student| student.result_for(&lesson.name));
+            let regrades: Vec<&Regrade> = results.map(|hand_in| &hand_in.regrade).collect();
+            let effect = describe_effect(&regrades);
+            if effect.is_none() && !lesson.has_several_editions() {
+                continue;
+            }
+
+            notes.push(format!(
+                "{} are graded as one lesson, with the answers and points of {}. {}",
+                joined(lesson.file_names(), " and "),
+                lesson.main().file_name(),
+                effect.unwrap_or_else(|| "No student gains or loses points by that.".to_owned())
+            ));
+        }
+        notes
+    }
+}
+
+/// None if nobody's result has changed.
+fn describe_effect(regrades: &[&Regrade]) -> Option<String> {
+    let gaining = regrades.iter().filter(|regrade| regrade.gained_points > 0).count() as u64;
+    let losing = regrades.iter().filter(|regrade| regrade.gained_points < 0).count() as u64;
+    let questions: BTreeSet<&String> = regrades.iter().flat_map(|regrade| &regrade.questions).collect();
+    if gaining + losing == 0 && questions.is_empty() {
+        return None;
+    }
+
+    let mut text = String::new();
+    if !questions.is_empty() {
+        let quoted = questions
+            .iter()
+            .map(|question| format!("\"{}\"", clip_chars(question, 60)));
+        text = format!("That changes the right answer to {}. ", joined(quoted, ", "));
+    }
+    text += &format!(
+        "{} {} points, and {losing} {} points. The first file after --lesson counts.",
+        count_with_noun(gaining, "student"),
+        singular_or_plural(gaining, "gains", "gain"),
+        singular_or_plural(losing, "loses", "lose"),
+    );
+    Some(text)
+}
