@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates the bundled recordings: lessons played on the screen at a reader's pace, in Docker on PostgreSQL 18.
+# Creates the bundled recordings: lessons played on the screen at a reader's pace, on PostgreSQL 18, in Docker unless they need Patroni.
 #
 #   assets/recordings/record.sh target/release/replab [LESSON...]
 #
@@ -8,22 +8,24 @@ set -eu
 replab=$1
 shift
 here=$(dirname "$0")
-[ $# -gt 0 ] || set -- demo 01-first-steps 07-async-failover-loses 23-split-brain 28-conflicts 31-one-database-per-region
+[ $# -gt 0 ] || set -- demo 01-first-steps 07-async-failover-loses 23-split-brain 28-conflicts 31-one-database-per-region 64-the-leader-key
 
 for lesson in "$@"; do
     screen="replab-record-$$"
     file="$here/$lesson.replab"
     state=$(mktemp -d)
     reading_seconds=4
+    runtime=docker
+    [ "$lesson" != 64-the-leader-key ] || runtime=process
     # People watch the demo without pausing it.
     if [ "$lesson" = demo ]; then
         lesson=$here/demo.toml
         reading_seconds=8
     fi
     # Builds the templates first, to keep that out of the recording.
-    XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime docker --postgres 18 --headless --quiet
+    XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime $runtime --postgres 18 --headless --quiet
     tmux new-session -d -s "$screen" -x 120 -y 40 \
-        "XDG_STATE_HOME='$state' COLORTERM=truecolor LC_ALL=C.UTF-8 '$replab' play $lesson --runtime docker --postgres 18 --record '$file'"
+        "XDG_STATE_HOME='$state' COLORTERM=truecolor LC_ALL=C.UTF-8 '$replab' play $lesson --runtime $runtime --postgres 18 --record '$file'"
     shows() { tmux capture-pane -p -t "$screen" | grep -q "$1"; }
     tries=0
     until shows "continues\|Your turn"; do

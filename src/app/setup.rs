@@ -32,6 +32,7 @@ mod requirements;
 mod search;
 pub(super) mod tools;
 mod version_gap;
+mod waiting;
 
 pub use image::Pull;
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
@@ -56,17 +57,26 @@ pub struct RuntimeInfo {
 pub struct NoRuntimeError {
     /// What was tried, one line each.
     tried: Vec<String>,
-    /// The major version that the lab needs, if no such binaries can be had.
-    missing_major: Option<u32>,
+    missing: Missing,
     /// The number of the lesson, if a recording of it ships with replab.
     recording: Option<&'static str>,
+}
+
+/// What a lab can't get on this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Missing {
+    AnyRuntime,
+    /// PostgreSQL of this major version, or a later one.
+    Version(u32),
+    /// Some of the programs that a lab under Patroni needs.
+    Programs,
 }
 
 impl NoRuntimeError {
     fn new(tried: Vec<String>) -> Self {
         Self {
             tried,
-            missing_major: None,
+            missing: Missing::AnyRuntime,
             recording: None,
         }
     }
@@ -74,21 +84,27 @@ impl NoRuntimeError {
 
 impl fmt::Display for NoRuntimeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.missing_major {
-            Some(major) => writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?,
-            None => writeln!(f, "no usable Docker engine or PostgreSQL installation")?,
+        match self.missing {
+            Missing::AnyRuntime => writeln!(f, "no usable Docker engine or PostgreSQL installation")?,
+            Missing::Version(major) => {
+                writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?
+            }
+            Missing::Programs => writeln!(
+                f,
+                "Patroni doesn't run in Docker, and this machine is missing programs for it"
+            )?,
         }
 
         f.write_str(&self.tried.join("\n"))?;
-        match (self.recording, self.missing_major) {
-            (Some(number), _) => {
-                write!(
-                    f,
-                    "\n  without either: `replab replay {number}` shows this lesson's recording"
-                )
+        match (self.recording, self.missing) {
+            (Some(number), _) => write!(
+                f,
+                "\n  meanwhile, `replab replay {number}` shows this lesson's recording"
+            ),
+            (None, Missing::AnyRuntime) => {
+                f.write_str("\n  without either: `replab replay 01` shows a recorded lesson")
             }
-            (None, Some(_)) => f.write_str("\n  `replab list` shows which lessons can be played here"),
-            (None, None) => f.write_str("\n  without either: `replab replay 01` shows a recorded lesson"),
+            (None, _) => f.write_str("\n  `replab list` shows which lessons can be played here"),
         }
     }
 }
@@ -178,8 +194,10 @@ pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> R
     }
 }
 
+/// `agrees` is the user's answer, if they have already been asked whether to fetch.
 async fn fetch_if_necessary(
     local: LocalPrograms,
+    agrees: Option<bool>,
     required: &Requirements<'_>,
     dirs: &Dirs,
     lab: &str,
@@ -191,19 +209,26 @@ async fn fetch_if_necessary(
         LocalPrograms::Fetchable { client, doubt } => (client, doubt),
     };
 
-    if client.installs_system_wide() {
-        let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
-        if confirm(question).await != Some(true) {
-            let refused = RuntimeError::new(
-                "find PostgreSQL",
-                "none is installed, and installation was not confirmed",
-            );
-            return Err(RuntimeError {
-                hint: install::postgres_install_command(None),
-                ..refused
-            });
+    let is_allowed = match agrees {
+        Some(answer) => answer,
+        None if client.installs_system_wide() => {
+            let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
+            confirm(question).await == Some(true)
         }
-    } else {
+        None => true,
+    };
+    if !is_allowed {
+        let refused = RuntimeError::new(
+            "find PostgreSQL",
+            "none is installed, and installation was not confirmed",
+        );
+        return Err(RuntimeError {
+            hint: install::postgres_install_command(None),
+            ..refused
+        });
+    }
+
+    if !client.installs_system_wide() {
         let name = client.name;
         let dir = dirs.cache.display();
         let size = client.installed_size_mb(wanted);

@@ -16,7 +16,8 @@ shipped![
     "07-async-failover-loses",
     "23-split-brain",
     "28-conflicts",
-    "31-one-database-per-region"
+    "31-one-database-per-region",
+    "64-the-leader-key"
 ];
 
 /// The name by which `replab replay` finds the one-minute demo.

@@ -61,11 +61,11 @@ mod tunnel;
 mod watch;
 
 pub use builds::{BUILD, abandoned_builds, remove_build};
-pub use connection::Engine;
+pub use connection::{ConnectError, Engine, EngineState};
 pub use image::{Image, ImageChoice, find_image};
 pub use leftovers::{has_running_containers, list_cached_images, list_leftovers, remove};
 pub use podman::how_to_use_podman;
-pub use pull::{PullProgress, pull};
+pub use pull::{IMAGE_SIZE, PullError, PullProgress, PullTimeouts, pull};
 pub use recipe::{build, build_command_if_possible, why_image_cannot_be_built};
 pub use relay_mode::{NO_PORTS, NO_ROUTE, RelayMode};
 pub use ssh::{FORWARD, abandoned_forward_dirs, remove_forward_dir};

@@ -102,7 +102,7 @@ fn uid_and_gid_from_passwd(passwd: &str, name: &str) -> Option<(u32, u32)> {
 }
 
 /// Result of a runtime's methods.
-pub type Result<T> = std::result::Result<T, RuntimeError>;
+pub type Result<T, E = RuntimeError> = std::result::Result<T, E>;
 
 /// Reports the phases of slow work: "building the template: initdb".
 pub type ProgressSender = mpsc::UnboundedSender<String>;

@@ -1,6 +1,7 @@
 //! A machine without Docker and PostgreSQL: its package client fetches PostgreSQL, and lessons play. In a mount
 //! namespace that hides both.
 
+mod mac;
 mod offers;
 mod with_engine;
 

@@ -21,6 +21,7 @@ mount --bind "$1/locks" /run/replab-image
 # Root's other labs, and what root has fetched earlier.
 [ ! -d /var/tmp/replab-0 ] || mount -t tmpfs -o mode=711 none /var/tmp/replab-0
 [ -z "$CACHE" ] || { mkdir -p "$1/cache"; mount -t tmpfs -o "$CACHE" none "$1/cache"; }
+for engine in /usr/sbin/dockerd /usr/bin/dockerd; do [ ! -f $engine ] || mount --bind /dev/null $engine; done
 [ -z "$NO_APT" ] || mount --bind /dev/null /usr/bin/apt-get
 if [ -e /var/lib/dpkg/status ]; then
     awk -v RS= -v ORS='\n\n' '!/^Package: postgresql/' /var/lib/dpkg/status >"$1/status"

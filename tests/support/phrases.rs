@@ -57,6 +57,10 @@ phrases! {
     "src/app/setup/search.rs" {
         PULL_FAILED = "Docker couldn't download its image, so the nodes run as processes.";
         USING_PROGRAMS = "using the programs in";
+        DOCKER_STOPPED = "Docker is installed but not running";
+    }
+    "src/app/setup/waiting.rs" {
+        STOP_WAITING = "press Enter to stop waiting";
     }
     "src/app/socket.rs" {
         OTHER_PROTOCOL = "use the replab that opened the lab";

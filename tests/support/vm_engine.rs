@@ -1,6 +1,6 @@
 //! This machine's engine, made to look like one in a virtual machine: see `tests/engines/vm`.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 
 use replab_runtime::docker::Engine;
@@ -39,6 +39,11 @@ impl VmEngine {
         let engine = Self { proxy, host };
         assert_eq!(line, "ready\n");
         Some(engine)
+    }
+
+    /// Starts a machine that is stopped, as its user would.
+    pub fn switch_on(&mut self) {
+        writeln!(self.proxy.stdin.as_mut().unwrap()).unwrap();
     }
 }
 

@@ -3,7 +3,7 @@
 use color_eyre::eyre::{Result, eyre};
 use replab_model::escape_control_chars;
 use replab_pg::versions;
-use replab_runtime::docker::{self, Engine, Image};
+use replab_runtime::docker::{self, ConnectError, Engine, EngineState, Image};
 use replab_runtime::process::fetch::missing_time_zones_warning;
 use replab_runtime::process::fetch::tools::Tool;
 use replab_runtime::{Dirs, Leftover, Provision as _, RuntimeError, free_bytes, owner};
@@ -17,7 +17,7 @@ use crate::app::print::{print, print_json};
 use crate::app::setup::tools::{LocalTool, find_local_tool};
 use crate::app::setup::{
     LocalPrograms, Pull, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
-    find_local_programs, progress_printer,
+    find_local_programs, format_hint_suffix, progress_printer,
 };
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
@@ -319,7 +319,7 @@ fn terminal_check() -> DoctorCheck {
 const NO_RUNTIME: &str = "This machine can't run servers yet, but you can watch recordings.";
 
 /// What `setup::find_runtime` would choose now, as far as is known without pulling or building an image.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RuntimePreview {
     /// The runtime, in a sentence.
     pub machine: String,
@@ -329,6 +329,10 @@ pub struct RuntimePreview {
     pub usable: bool,
     /// Whether the user has a choice: processes work, and Docker only needs an image.
     pub offers_docker: bool,
+    /// That Docker is stopped or starting, and what to do about it.
+    pub docker_notice: Option<String>,
+    /// Whether a lab will wait for that engine.
+    pub waits_for_docker: bool,
 }
 
 /// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would
@@ -337,7 +341,7 @@ pub async fn survey_machine(
     common: &GlobalOptions,
     lessons: &[Scenario],
 ) -> Result<(RuntimePreview, Option<VersionGap>, Vec<Leftover>)> {
-    let engine = Engine::connect().await;
+    let engine = Engine::try_connect().await;
     let reachable = engine.as_ref().ok();
     let (found, preview, gap) = tokio::join!(
         find_leftovers(reachable),
@@ -345,10 +349,13 @@ pub async fn survey_machine(
         VersionGap::find(common, reachable, lessons)
     );
     let left = filter_orphaned(&found?).into_iter().cloned().collect();
-    Ok((preview?, gap, left))
+    let preview = preview?;
+    // Once it runs, Docker can pull any version.
+    let gap = gap.filter(|_| !preview.waits_for_docker);
+    Ok((preview, gap, left))
 }
 
-async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
+async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, ConnectError>) -> Result<RuntimePreview> {
     let needs = RuntimeNeeds {
         has_screen: true,
         ..RuntimeNeeds::default()
@@ -361,13 +368,13 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
 
     let found = match engine {
         Ok(engine) => required.local_image(engine).await,
-        Err(why) => Err(why.clone()),
+        Err(error) if error.state != EngineState::Unusable => return preview_without_running_engine(&required, error),
+        Err(error) => Err(error.cause.clone()),
     };
     let usable = |machine| RuntimePreview {
         machine,
-        problems: Vec::new(),
         usable: true,
-        offers_docker: false,
+        ..RuntimePreview::default()
     };
 
     Ok(match found {
@@ -387,15 +394,43 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
         Err(why) => RuntimePreview {
             machine: NO_RUNTIME.to_owned(),
             problems: vec![why],
-            usable: false,
-            offers_docker: false,
+            ..RuntimePreview::default()
         },
+    })
+}
+
+/// The preview for an engine that is stopped or starting.
+fn preview_without_running_engine(required: &Requirements<'_>, error: &ConnectError) -> Result<RuntimePreview> {
+    let docker_notice = Some(if error.state == EngineState::Stopped {
+        format!(
+            "Docker is installed but not running{}.",
+            format_hint_suffix(&error.cause)
+        )
+    } else {
+        "Docker isn't responding yet.".to_owned()
+    });
+    if required.allows_process_runtime() && has_installed_programs(required, &paths::xdg_base_dirs()?) {
+        return Ok(RuntimePreview {
+            docker_notice,
+            ..preview_process_runtime(required, None)?
+        });
+    }
+
+    Ok(RuntimePreview {
+        machine: "Nodes run in Docker. A lab will wait until Docker is running.".to_owned(),
+        usable: true,
+        docker_notice,
+        waits_for_docker: true,
+        ..RuntimePreview::default()
     })
 }
 
 fn describe_missing_image(required: &Requirements<'_>) -> String {
     let image = required.image_choice().registry_image_name();
-    format!("Nodes run in Docker. The first lab will download {image}.")
+    format!(
+        "Nodes run in Docker. The first lab will download {image} ({}).",
+        docker::IMAGE_SIZE
+    )
 }
 
 /// The preview for local binaries. `docker_error` says why Docker failed, if that was tried first.
@@ -428,7 +463,7 @@ fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<Run
         machine,
         problems,
         usable,
-        offers_docker: false,
+        ..RuntimePreview::default()
     })
 }
 
@@ -481,12 +516,12 @@ mod tests {
             ..GlobalOptions::default()
         };
 
-        let found = preview_runtime(
-            &common,
-            &Engine::connect_to_socket(std::path::Path::new("/nowhere/docker.sock")).await,
+        let engine = Err(RuntimeError::new(
+            "connect to the Docker engine",
+            "there is no socket /nowhere/docker.sock",
         )
-        .await
-        .unwrap();
+        .into());
+        let found = preview_runtime(&common, &engine).await.unwrap();
         assert!(!found.usable && found.machine == NO_RUNTIME, "{runtime:?}: {found:?}");
         found
             .problems

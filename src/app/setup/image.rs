@@ -3,25 +3,22 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use replab_runtime::docker::{self, Engine, Image, ImageChoice, PullProgress};
+use replab_runtime::docker::{self, Engine, Image, ImageChoice, PullError, PullProgress, PullTimeouts};
 use replab_runtime::{Dirs, RuntimeError};
 
 use super::{
     LocalPrograms, Requirements, capacity, confirm, failed_pull, find_local_programs, format_hint_suffix, print_notice,
-    progress_printer,
+    progress_printer, waiting,
 };
-use crate::cli::GlobalOptions;
 
 const PULL_BAR: &str = "{msg:11} [{wide_bar}] {decimal_bytes:>9} of {decimal_total_bytes:9} {elapsed:>4}";
-/// How long a lab that can do without the image waits for the registry's first answer.
-const FALLBACK_AFTER: Duration = Duration::from_secs(10);
 
 /// What a lab does if the engine has no image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pull {
     /// It tries local binaries first.
     Postponed,
-    /// It pulls the image, and quickly falls back to local binaries if that fails.
+    /// It pulls the image, and falls back to local binaries if that fails.
     Preferred,
     /// It pulls the image, or else builds it.
     Required,
@@ -43,6 +40,8 @@ impl Pull {
 
         match find_local_programs(required, dirs) {
             Err(_) => Self::Required,
+            // An installation for the whole machine is the last resort.
+            Ok(LocalPrograms::Fetchable { client, .. }) if client.installs_system_wide() => Self::Preferred,
             Ok(_) if failed_pull::is_recent() => Self::Postponed,
             Ok(LocalPrograms::Installed(_)) if !required.common.prefers_docker => Self::Postponed,
             Ok(_) => Self::Preferred,
@@ -72,18 +71,32 @@ pub(super) async fn find(required: &Requirements<'_>, engine: &Engine) -> Result
 /// Gets the missing image. Returns None if that has failed and the pull was only preferred.
 pub(super) async fn download(
     required: &Requirements<'_>,
+    dirs: &Dirs,
     engine: &Engine,
     pull: Pull,
 ) -> Result<Option<Image>, RuntimeError> {
     let choice = required.image_choice();
     required.check_may_fetch(&choice)?;
-    match pull_or_build_image(required, engine, &choice, pull).await {
+
+    let alternative = waiting::alternative_to_docker(required, dirs);
+    let has_postgres = pull == Pull::Preferred && matches!(alternative, Some(LocalPrograms::Installed(_)));
+    let timeouts = if has_postgres {
+        PullTimeouts::Short
+    } else if waiting::is_attended(required) {
+        PullTimeouts::None
+    } else {
+        PullTimeouts::Usual
+    };
+
+    match pull_or_build_image(required, engine, &choice, pull, timeouts).await {
         Ok(image) => required.validate_image(image).map(Some),
-        Err(why) if pull == Pull::Required => Err(why),
-        Err(why) => {
+        Err(error) if pull == Pull::Required => Err(error.cause),
+        Err(PullError { cause, is_timeout }) => {
             // The cause stays in the terminal, behind the lab's screen.
-            print_notice(required.common, &format!("{why}{}", format_hint_suffix(&why)));
-            if let Err(error) = failed_pull::record() {
+            print_notice(required.common, &format!("{cause}{}", format_hint_suffix(&cause)));
+            if (has_postgres || !is_timeout)
+                && let Err(error) = failed_pull::record()
+            {
                 tracing::warn!(%error, "the next lab will try to pull again");
             }
             Ok(None)
@@ -97,20 +110,25 @@ async fn pull_or_build_image(
     engine: &Engine,
     choice: &ImageChoice,
     pull: Pull,
-) -> Result<Image, RuntimeError> {
+    timeouts: PullTimeouts,
+) -> Result<Image, PullError> {
     let common = required.common;
     let local_build = choice.as_local_build();
-    let why = match &choice.explicit {
+    let failure = match &choice.explicit {
         Some(name) if local_build.is_some() => {
-            RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it")
+            RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it").into()
         }
         named => {
-            let missing = match named {
-                Some(name) => format!("the image {name} isn't here"),
-                None => format!("Docker has no PostgreSQL {} image yet", choice.major),
+            let notice = match named {
+                Some(name) => format!("the image {name} isn't here: pulling it"),
+                None => format!(
+                    "Docker has no PostgreSQL {} image yet: pulling it ({})",
+                    choice.major,
+                    docker::IMAGE_SIZE
+                ),
             };
-            print_notice(common, &format!("{missing}: pulling it"));
-            match pull_with_progress_bar(common, engine, choice, pull).await {
+            print_notice(common, &notice);
+            match pull_unless_stopped(required, engine, choice, timeouts).await {
                 Ok(image) => return Ok(image),
                 Err(why) => why,
             }
@@ -119,10 +137,21 @@ async fn pull_or_build_image(
 
     // A build takes minutes, which is only worth it for someone who has asked for Docker.
     if pull == Pull::Preferred && !common.prefers_docker {
-        return Err(why);
+        return Err(failure);
     }
 
-    let to_build = local_build.as_ref().unwrap_or(choice);
+    let built = build_image(required, engine, local_build.as_ref().unwrap_or(choice), failure.cause).await;
+    built.map_err(|cause| PullError { cause, ..failure })
+}
+
+/// `why` is the reason that the image couldn't be pulled.
+async fn build_image(
+    required: &Requirements<'_>,
+    engine: &Engine,
+    to_build: &ImageChoice,
+    why: RuntimeError,
+) -> Result<Image, RuntimeError> {
+    let common = required.common;
     if let Some(refusal) = docker::why_image_cannot_be_built(to_build) {
         let hint = match why.hint {
             Some(hint) => format!("{hint}; {refusal}"),
@@ -145,14 +174,34 @@ async fn pull_or_build_image(
     docker::build(engine, to_build, &progress_printer(common)).await
 }
 
-/// The bar is drawn only if standard error is a terminal, and is erased when the pull ends.
-async fn pull_with_progress_bar(
-    common: &GlobalOptions,
+async fn pull_unless_stopped(
+    required: &Requirements<'_>,
     engine: &Engine,
     choice: &ImageChoice,
-    pull: Pull,
-) -> Result<Image, RuntimeError> {
-    let bar = if common.quiet {
+    timeouts: PullTimeouts,
+) -> Result<Image, PullError> {
+    let pull = pull_with_progress_bar(required, engine, choice, timeouts);
+    if !waiting::is_attended(required) {
+        return pull.await;
+    }
+
+    let stopped = PullError {
+        cause: RuntimeError::new(format!("pull {}", choice.registry_image_name()), "you stopped waiting"),
+        is_timeout: true,
+    };
+    waiting::until_enter("waiting for the download", pull)
+        .await
+        .unwrap_or(Err(stopped))
+}
+
+/// The bar is drawn only if standard error is a terminal, and is erased when the pull ends.
+async fn pull_with_progress_bar(
+    required: &Requirements<'_>,
+    engine: &Engine,
+    choice: &ImageChoice,
+    timeouts: PullTimeouts,
+) -> Result<Image, PullError> {
+    let bar = if required.common.quiet {
         ProgressBar::hidden()
     } else {
         ProgressBar::no_length()
@@ -173,8 +222,6 @@ async fn pull_with_progress_bar(
             "downloading"
         });
     };
-    show(PullProgress::default());
-
-    let start_timeout = (pull == Pull::Preferred).then_some(FALLBACK_AFTER);
-    docker::pull(engine, choice, start_timeout, show).await
+    bar.set_message("connecting");
+    docker::pull(engine, choice, timeouts, show).await
 }

@@ -2,16 +2,16 @@
 
 use color_eyre::eyre::{Result, WrapErr as _};
 use replab_pg::secret::TemplateKey;
-use replab_runtime::docker::{Engine, Image};
+use replab_runtime::docker::{Engine, EngineState, Image};
 use replab_runtime::process::Programs;
 use replab_runtime::process::fetch::tools::Tools;
 use replab_runtime::{AnyRuntime, Dirs, RuntimeError, owner};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    LocalPrograms, NoRuntimeError, Pull, Requirements, RuntimeInfo, RuntimeNeeds, capacity, checked_docker_runtime,
-    describe_runtime_error, error_with_hint, fetch_if_necessary, find_local_programs, image, print_notice,
-    process_runtime, tools,
+    LocalPrograms, Missing, NoRuntimeError, Pull, Requirements, RuntimeInfo, RuntimeNeeds, capacity,
+    checked_docker_runtime, describe_runtime_error, error_with_hint, fetch_if_necessary, find_local_programs, image,
+    print_notice, process_runtime, tools, waiting,
 };
 use crate::app::paths::xdg_base_dirs;
 use crate::cli::GlobalOptions;
@@ -32,7 +32,7 @@ pub async fn find_runtime(common: &GlobalOptions, needs: RuntimeNeeds, probes: &
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let tools = match needs.patroni {
-        Some(plan) => Some(tools::find_or_fetch_all(common, plan, &dirs, &lab).await?),
+        Some(plan) => Some(tools::find_or_fetch_all(&required, plan, &dirs, &lab).await?),
         None => None,
     };
 
@@ -42,6 +42,7 @@ pub async fn find_runtime(common: &GlobalOptions, needs: RuntimeNeeds, probes: &
         lab,
         key,
         probes,
+        agrees_to_fetch: None,
         error: NoRuntimeError::new(Vec::new()),
     };
     search.run(tools).await
@@ -62,6 +63,8 @@ struct Search<'a> {
     lab: String,
     key: TemplateKey,
     probes: &'a TaskTracker,
+    /// The user's answer, if they were offered a download while the lab was waiting for Docker.
+    agrees_to_fetch: Option<bool>,
     /// The result if nothing works.
     error: NoRuntimeError,
 }
@@ -90,8 +93,8 @@ impl Search<'_> {
             return Ok(found);
         }
 
-        // With `missing_major`, the error's first line names the version already.
-        if self.error.missing_major.is_none()
+        // Otherwise the error's first line names the version already.
+        if self.error.missing == Missing::AnyRuntime
             && let Some(least) = needs.min_version
         {
             self.error
@@ -106,16 +109,12 @@ impl Search<'_> {
             return Err(WhyNotDocker::NotExpected);
         }
 
-        let engine = Engine::connect().await.map_err(|why| {
-            self.error.tried.push(describe_runtime_error("docker", &why));
-            if Engine::is_absent() {
-                WhyNotDocker::NotExpected
-            } else {
-                WhyNotDocker::Failed("Docker isn't reachable".to_owned())
-            }
-        })?;
+        let engine = match waiting::connect(&self.required, &self.dirs).await {
+            Ok(engine) => engine,
+            Err(failure) => return Err(self.record_connect_failure(failure)),
+        };
 
-        match image::find(&self.required, &engine).await {
+        match waiting::for_slow_engine(&self.required, image::find(&self.required, &engine)).await {
             Ok(Some(image)) => self.try_image(&engine, image).await,
             Ok(None) => match Pull::for_lab(&self.required, &self.dirs) {
                 Pull::Postponed => Err(WhyNotDocker::PullPostponed(Box::new(engine))),
@@ -125,8 +124,20 @@ impl Search<'_> {
         }
     }
 
+    fn record_connect_failure(&mut self, failure: waiting::NotConnected) -> WhyNotDocker {
+        self.agrees_to_fetch = failure.agrees_to_fetch;
+        self.error
+            .tried
+            .push(describe_runtime_error("docker", &failure.error.cause));
+        match failure.error.state {
+            EngineState::Stopped => WhyNotDocker::Failed("Docker is installed but not running".to_owned()),
+            EngineState::Unusable if Engine::is_absent() => WhyNotDocker::NotExpected,
+            EngineState::Starting | EngineState::Unusable => WhyNotDocker::Failed("Docker isn't reachable".to_owned()),
+        }
+    }
+
     async fn try_download(&mut self, engine: &Engine, pull: Pull) -> Result<Found, WhyNotDocker> {
-        match image::download(&self.required, engine, pull).await {
+        match image::download(&self.required, &self.dirs, engine, pull).await {
             Ok(Some(image)) => self.try_image(engine, image).await,
             Ok(None) => {
                 let line = "  docker: the pull failed; `replab doctor` says how to get the image";
@@ -139,7 +150,8 @@ impl Search<'_> {
 
     async fn try_image(&mut self, engine: &Engine, image: Image) -> Result<Found, WhyNotDocker> {
         let info = self.info("docker", image.name.clone());
-        match checked_docker_runtime(&self.required, engine, image, &self.lab, self.probes).await {
+        let checks = checked_docker_runtime(&self.required, engine, image, &self.lab, self.probes);
+        match waiting::for_slow_engine(&self.required, checks).await {
             Ok(runtime) => Ok((runtime, info)),
             Err(why) => Err(self.record_docker_failure(&why)),
         }
@@ -187,12 +199,15 @@ impl Search<'_> {
         }
 
         let local = find_local_programs(&self.required, &self.dirs);
-        if local.is_err() && self.required.common.postgres.is_none() {
-            self.error.missing_major = self.required.needs.min_version;
+        if local.is_err()
+            && self.required.common.postgres.is_none()
+            && let Some(major) = self.required.needs.min_version
+        {
+            self.error.missing = Missing::Version(major);
         }
 
         let programs = match local {
-            Ok(local) => fetch_if_necessary(local, &self.required, &self.dirs, &self.lab).await,
+            Ok(local) => fetch_if_necessary(local, self.agrees_to_fetch, &self.required, &self.dirs, &self.lab).await,
             Err(why) => Err(why),
         };
         if let Err(why) = &programs {

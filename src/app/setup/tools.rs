@@ -1,13 +1,16 @@
 //! Patroni, etcd and HAProxy on this machine: whether a lab can get them, and which lessons can't be played without.
 
-use color_eyre::eyre::{Result, eyre};
+use color_eyre::eyre::Result;
 use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::vocabulary::text::count_with_noun;
+use replab_model::vocabulary::text::{count_with_noun, joined};
 use replab_runtime::process::fetch::tools::{InstalledTool, Source, Tool, Tools};
-use replab_runtime::{Dirs, RuntimeError, owner};
+use replab_runtime::{Dirs, RuntimeError, install, owner};
 use replab_scenario::Scenario;
 
-use super::{Requirements, RuntimeNeeds, find_local_programs, format_hint_suffix, print_notice, progress_printer};
+use super::{
+    LocalPrograms, Missing, NoRuntimeError, Requirements, RuntimeNeeds, find_local_programs, format_hint_suffix,
+    print_notice, progress_printer,
+};
 use crate::app::paths::xdg_base_dirs;
 use crate::cli::GlobalOptions;
 
@@ -45,45 +48,82 @@ fn needed_tools(plan: PatroniPlan) -> Vec<Tool> {
     [Tool::Patroni, Tool::Etcd].into_iter().chain(haproxy).collect()
 }
 
-/// Fetches nothing unless all of them can be had.
+/// Fetches nothing unless all of them can be had. The error lists everything that the machine lacks, PostgreSQL too.
 pub(super) async fn find_or_fetch_all(
-    common: &GlobalOptions,
+    required: &Requirements<'_>,
     plan: PatroniPlan,
     dirs: &Dirs,
     lab: &str,
 ) -> Result<Tools> {
-    let with_hint = |why: RuntimeError| eyre!("{why}{}", format_hint_suffix(&why));
-    let find = |tool| find_local_tool(common, tool, dirs).map_err(with_hint);
-    let fetch = async |tool: Tool, local| {
-        let source = match local {
-            LocalTool::Installed(installed) => return Ok(installed),
-            LocalTool::Fetchable(source) => source,
-        };
+    let common = required.common;
+    let mut found = Vec::new();
+    let mut lacking = Vec::new();
+    for tool in needed_tools(plan) {
+        match find_local_tool(common, tool, dirs) {
+            Ok(local) => found.push((tool, local)),
+            Err(why) => lacking.push(why),
+        }
+    }
 
-        let cache = dirs.cache.display();
-        let notice = format!(
+    match find_local_programs(required, dirs) {
+        Err(why) => lacking.push(why),
+        // With nothing else missing, the lab offers to install it.
+        Ok(LocalPrograms::Fetchable { client, .. }) if client.installs_system_wide() && !lacking.is_empty() => {
+            lacking.push(RuntimeError {
+                hint: install::postgres_install_command(None),
+                ..RuntimeError::new("find PostgreSQL", "none is installed")
+            });
+        }
+        Ok(_) => {}
+    }
+    if !lacking.is_empty() {
+        return Err(missing_programs(&lacking).into());
+    }
+
+    let mut installed = Vec::new();
+    for (tool, local) in found {
+        let fetched = fetch_if_necessary(common, tool, local, dirs, lab).await;
+        installed.push(fetched.map_err(|why| missing_programs(&[why]))?);
+    }
+    let mut installed = installed.into_iter();
+    Ok(Tools {
+        patroni: installed.next().expect("Patroni is always needed"),
+        etcd: installed.next().expect("etcd is always needed"),
+        haproxy: installed.next(),
+    })
+}
+
+fn missing_programs(errors: &[RuntimeError]) -> NoRuntimeError {
+    let lines = errors.iter().map(|why| format!("  {why}{}", format_hint_suffix(why)));
+    NoRuntimeError {
+        missing: Missing::Programs,
+        ..NoRuntimeError::new(lines.collect())
+    }
+}
+
+async fn fetch_if_necessary(
+    common: &GlobalOptions,
+    tool: Tool,
+    local: LocalTool,
+    dirs: &Dirs,
+    lab: &str,
+) -> Result<InstalledTool, RuntimeError> {
+    let source = match local {
+        LocalTool::Installed(installed) => return Ok(installed),
+        LocalTool::Fetchable(source) => source,
+    };
+
+    let cache = dirs.cache.display();
+    print_notice(
+        common,
+        &format!(
             "no {} here: {} fetches it into {cache} (once)",
             tool.name(),
             source.name()
-        );
-        print_notice(common, &notice);
-        let owner = owner::this_process_as_owner(lab.to_owned());
-        let fetched = tool.fetch(&source, dirs, &owner, &progress_printer(common)).await;
-        fetched.map_err(with_hint)
-    };
-
-    let patroni = find(Tool::Patroni)?;
-    let etcd = find(Tool::Etcd)?;
-    let haproxy = if plan.haproxy {
-        Some(fetch(Tool::HaProxy, find(Tool::HaProxy)?).await?)
-    } else {
-        None
-    };
-    Ok(Tools {
-        patroni: fetch(Tool::Patroni, patroni).await?,
-        etcd: fetch(Tool::Etcd, etcd).await?,
-        haproxy,
-    })
+        ),
+    );
+    let owner = owner::this_process_as_owner(lab.to_owned());
+    tool.fetch(&source, dirs, &owner, &progress_printer(common)).await
 }
 
 /// What the lessons under Patroni need, and can't get here.
@@ -115,9 +155,7 @@ impl ToolGaps {
         let Ok(dirs) = xdg_base_dirs() else {
             return Self::default();
         };
-        if let Some(hint) = how_to_get_processes(common, &dirs) {
-            return Self(vec![ToolGap { tool: None, hint }]).affecting(lessons);
-        }
+        let processes = how_to_get_processes(common, &dirs).map(|hint| ToolGap { tool: None, hint });
 
         // Starting Patroni to ask for its version takes longer than finding a source.
         let gap_of = |tool: Tool| {
@@ -127,7 +165,8 @@ impl ToolGaps {
                 hint: why.hint.unwrap_or(why.why),
             })
         };
-        Self(Tool::ALL.into_iter().filter_map(gap_of).collect()).affecting(lessons)
+        let tools = Tool::ALL.into_iter().filter_map(gap_of);
+        Self(processes.into_iter().chain(tools).collect()).affecting(lessons)
     }
 
     fn affecting(mut self, lessons: &[Scenario]) -> Self {
@@ -138,6 +177,12 @@ impl ToolGaps {
     /// The first thing that this lesson lacks, in a word.
     pub fn missing_for(&self, lesson: &Scenario) -> Option<&'static str> {
         self.0.iter().find(|gap| gap.affects(lesson)).map(ToolGap::name)
+    }
+
+    /// Everything that this lesson lacks: "a local PostgreSQL, Patroni, etcd".
+    pub fn describe_missing(&self, lesson: &Scenario) -> String {
+        let gaps = self.0.iter().filter(|gap| gap.affects(lesson));
+        joined(gaps.map(|gap| gap.tool.map_or("a local PostgreSQL", Tool::name)), ", ")
     }
 
     /// For each gap: "1 lesson needs HAProxy: install the package haproxy".

@@ -50,7 +50,7 @@ impl CourseStatus<'_> {
             entry.summary += &format!(" Needs PostgreSQL {major} or newer.");
             entry.missing = Some(format!("PG {major}+"));
         } else if let Some(name) = self.tool_gaps.missing_for(file) {
-            entry.summary += &format!(" Needs {name}.");
+            entry.summary += &format!(" Needs {}.", self.tool_gaps.describe_missing(file));
             entry.missing = Some(name.to_owned());
         }
 

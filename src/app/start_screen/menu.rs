@@ -35,7 +35,13 @@ pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>
         let gap = status
             .version_gap
             .map(|gap| format!("{}: {}", gap.summary(&files), gap.hint));
-        let warnings = problems.chain(gap).chain(progress_warning);
+        let warnings = runtime
+            .docker_notice
+            .clone()
+            .into_iter()
+            .chain(problems)
+            .chain(gap)
+            .chain(progress_warning);
         notes.extend(warnings.map(|text| (Tone::Warn, text)));
     }
     if let Some(hand_ins) = AutomaticHandIns::from_environment()? {

@@ -1,5 +1,7 @@
 //! Connects to the engine on this machine or another one.
 
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PODMAN_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for the answer to an ordinary request; streams may take longer.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_API_VERSION: (usize, usize) = (1, 41);
 const OPERATION: &str = "connect to the Docker engine";
 
@@ -36,15 +39,63 @@ pub struct Engine {
     _forward: Option<Arc<SshForward>>,
 }
 
+/// What keeps a connection to the engine from working.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EngineState {
+    /// It is installed on this machine, but isn't running.
+    Stopped,
+    /// Its socket accepts connections, but it doesn't answer yet. Docker Desktop does that while it starts or wakes.
+    Starting,
+    /// There is none, or waiting wouldn't help.
+    Unusable,
+}
+
+/// A failed connection to the engine.
+#[derive(Clone, Debug)]
+pub struct ConnectError {
+    pub state: EngineState,
+    pub cause: RuntimeError,
+}
+
+impl From<RuntimeError> for ConnectError {
+    fn from(cause: RuntimeError) -> Self {
+        Self {
+            state: EngineState::Unusable,
+            cause,
+        }
+    }
+}
+
 impl Engine {
     /// Connects to the engine that `docker` itself would use: `DOCKER_HOST`, else the current context, else the usual
     /// socket.
     pub async fn connect() -> Result<Self> {
-        Self::connect_to_host(host::configured_engine_host()?).await
+        Self::try_connect().await.map_err(|error| error.cause)
     }
 
-    /// Whether there is no Docker: no setting names an engine, and the usual socket doesn't exist.
+    /// Like [`Self::connect`], but the error says whether waiting would help.
+    pub async fn try_connect() -> Result<Self, ConnectError> {
+        Self::connect_to_host(host::configured_engine_host()?, CONNECT_TIMEOUT).await
+    }
+
+    /// Keeps trying for as long as the engine is stopped or starting, without a time limit.
+    pub async fn connect_when_ready() -> Result<Self, ConnectError> {
+        loop {
+            // Docker Desktop changes the context when it starts.
+            match Self::connect_to_host(host::configured_engine_host()?, REQUEST_TIMEOUT).await {
+                Err(error) if error.state != EngineState::Unusable => tokio::time::sleep(RETRY_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// Whether there is no Docker: none is installed, and no setting names one.
     pub fn is_absent() -> bool {
+        Self::lacks_socket() && !is_installed(Path::new(DEFAULT_SOCKET))
+    }
+
+    /// Whether no setting names an engine, and the usual socket doesn't exist.
+    fn lacks_socket() -> bool {
         Self::has_usual_socket() && !Path::new(DEFAULT_SOCKET).exists()
     }
 
@@ -59,9 +110,9 @@ impl Engine {
         host::configured_engine_host().is_ok_and(|host| host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET)))
     }
 
-    /// Like `connect`, but None if there is no Docker.
+    /// Like `connect`, but None if no setting names an engine and the usual socket doesn't exist.
     pub async fn connect_if_any() -> Result<Option<Self>> {
-        if Self::is_absent() {
+        if Self::lacks_socket() {
             Ok(None)
         } else {
             Self::connect().await.map(Some)
@@ -70,10 +121,11 @@ impl Engine {
 
     /// Connects to the engine behind this socket.
     pub async fn connect_to_socket(socket: &Path) -> Result<Self> {
-        Self::connect_to_host(EngineHost::Socket(socket.to_owned())).await
+        let connected = Self::connect_to_host(EngineHost::Socket(socket.to_owned()), CONNECT_TIMEOUT).await;
+        connected.map_err(|error| error.cause)
     }
 
-    async fn connect_to_host(host: EngineHost) -> Result<Self> {
+    async fn connect_to_host(host: EngineHost, timeout: Duration) -> Result<Self, ConnectError> {
         let (socket, forward) = match &host {
             EngineHost::Socket(path) => (path.clone(), None),
             EngineHost::Ssh(login) => {
@@ -83,9 +135,11 @@ impl Engine {
             EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
 
-        let docker = negotiate_version(&host, &socket)
-            .await
-            .map_err(|error| podman::improve_hint(error, &socket))?;
+        let docker = negotiate_version(&host, &socket, timeout).await.map_err(|error| {
+            let ConnectError { state, cause } = classify(&host, error);
+            let cause = podman::improve_hint(cause, &socket);
+            ConnectError { state, cause }
+        })?;
 
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
@@ -93,7 +147,7 @@ impl Engine {
                 "its API is {api}, and {}.{} is needed",
                 MIN_API_VERSION.0, MIN_API_VERSION.1
             );
-            return Err(error_with_hint(OPERATION, why, "install Docker 20.10 or newer"));
+            return Err(error_with_hint(OPERATION, why, "install Docker 20.10 or newer").into());
         }
 
         Ok(Self {
@@ -188,11 +242,37 @@ impl Engine {
     }
 }
 
-async fn negotiate_version(host: &EngineHost, socket: &Path) -> Result<Docker> {
+/// Finds out from its socket why an engine hasn't answered.
+fn classify(host: &EngineHost, error: RuntimeError) -> ConnectError {
+    let EngineHost::Socket(socket) = host else {
+        return error.into();
+    };
+    match UnixStream::connect(socket).map_err(|error| error.kind()) {
+        Ok(_) => ConnectError {
+            state: EngineState::Starting,
+            cause: error,
+        },
+        Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused) if is_installed(socket) => {
+            let why = format!("it is installed but not running ({})", error.why);
+            ConnectError {
+                state: EngineState::Stopped,
+                cause: error_with_hint(OPERATION, why, System::current().how_to_start()),
+            }
+        }
+        Err(_) => error.into(),
+    }
+}
+
+/// Whether this socket belongs to an engine, even if it doesn't exist now. A stopped Docker Desktop leaves a link to it.
+fn is_installed(socket: &Path) -> bool {
+    socket != Path::new(DEFAULT_SOCKET) || socket.symlink_metadata().is_ok() || System::current().has_engine_program()
+}
+
+async fn negotiate_version(host: &EngineHost, socket: &Path, timeout: Duration) -> Result<Docker> {
     let timeout = if podman::owns_socket(socket) {
-        PODMAN_CONNECT_TIMEOUT
+        timeout.max(PODMAN_CONNECT_TIMEOUT)
     } else {
-        CONNECT_TIMEOUT
+        timeout
     };
     let restart_hint = match host {
         EngineHost::Socket(_) => System::current().how_to_restart(),
@@ -408,11 +488,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn missing_socket_hints_at_starting_or_installing_engine() {
-        let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock"))
-            .await
-            .expect_err("no engine");
-        let hint = err.hint.expect("a hint");
-        assert!(hint.ends_with(&System::current().how_to_get_socket()), "{hint}");
+    async fn the_socket_tells_a_stopped_engine_from_a_starting_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let socket = dir.path().join("docker.sock");
+        let connect = async || {
+            let host = EngineHost::Socket(socket.clone());
+            let connected = Engine::connect_to_host(host, Duration::from_millis(10)).await;
+            connected.expect_err("no engine")
+        };
+
+        let missing = connect().await;
+        assert_eq!(missing.state, EngineState::Stopped);
+        assert_eq!(missing.cause.hint.as_deref(), Some(System::current().how_to_start()));
+
+        let listener = std::os::unix::net::UnixListener::bind(&socket).expect("a socket");
+        assert_eq!(connect().await.state, EngineState::Starting);
+        drop(listener);
+        assert_eq!(connect().await.state, EngineState::Stopped);
     }
 }

@@ -7,18 +7,58 @@ use bollard::errors::Error;
 use bollard::models::CreateImageInfo;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::{Stream, StreamExt};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::connection::Engine;
 use super::failure::{self, error_with_hint};
 use super::image::{Image, ImageChoice, find_image};
-use crate::Result;
+use crate::RuntimeError;
+
+/// The size of the official image's download, from the repository docker-library/repo-info.
+pub const IMAGE_SIZE: &str = "about 160 MB";
 
 /// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken
 /// layer it waits for up to 20 s.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// The same once every layer is downloaded: some engines are silent while they unpack.
-const UNPACK_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long it may report no progress. Some engines are silent while they unpack, and containerd only counts whole
+/// megabytes.
+const PROGRESS_TIMEOUT: Duration = Duration::from_mins(5);
+const SHORT_START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// When a slow pull is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PullTimeouts {
+    /// As usual, but also if the registry's first answer takes ten seconds.
+    Short,
+    /// After a minute of silence, or five minutes without progress.
+    Usual,
+    /// Never, because a person can end it.
+    None,
+}
+
+/// A pull that has brought no usable image.
+#[derive(Clone, Debug)]
+pub struct PullError {
+    pub cause: RuntimeError,
+    /// Whether it was given up, and so might have succeeded with more time.
+    pub is_timeout: bool,
+}
+
+impl From<RuntimeError> for PullError {
+    fn from(cause: RuntimeError) -> Self {
+        Self {
+            cause,
+            is_timeout: false,
+        }
+    }
+}
+
+/// Why the engine's messages have ended early.
+#[derive(Debug, PartialEq, Eq)]
+enum Interruption {
+    Timeout(Duration),
+    Error(String),
+}
 
 /// How far a pull has got.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,77 +71,142 @@ pub struct PullProgress {
 }
 
 /// Pulls the image and then looks for it even after an error: some engines end successful pulls with one. `report` is
-/// called many times a second. `start_timeout` replaces the usual minute that the registry has for its first answer.
+/// called many times a second.
 pub async fn pull(
     engine: &Engine,
     choice: &ImageChoice,
-    start_timeout: Option<Duration>,
+    timeouts: PullTimeouts,
     report: impl FnMut(PullProgress),
-) -> Result<Image> {
+) -> Result<Image, PullError> {
     let name = choice.registry_image_name();
     let (repo, tag) = split_repository_and_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
-    let messages = engine.docker.create_image(Some(options), None, None);
-    let pulled = forward_pull_progress(messages, start_timeout, report).await;
+    // The client's own timeout would end the wait for the first line.
+    let client = engine.client_with_timeout(Duration::from_hours(24));
+    let messages = client.create_image(Some(options), None, None);
+    let pulled = forward_pull_progress(messages, timeouts, report).await;
 
     if let Some(image) = find_image(engine, choice).await? {
         return Ok(image);
     }
 
-    let what = format!("pull {name}");
-    Err(match pulled {
-        Err(why) => error_with_hint(what, &why, pull_failure_hint(&name, &why)),
-        Ok(()) => error_with_hint(what, "it was pulled, but isn't here", pull_failure_hint(&name, "")),
-    })
+    let is_timeout = matches!(pulled, Err(Interruption::Timeout(_)));
+    let why = match pulled {
+        Err(Interruption::Timeout(limit)) => format!("the engine sent no progress for {} s", limit.as_secs()),
+        Err(Interruption::Error(why)) => why,
+        Ok(()) => "it was pulled, but isn't here".to_owned(),
+    };
+    let kind = if is_timeout {
+        FailureKind::Network
+    } else {
+        FailureKind::of(&why)
+    };
+    let cause = error_with_hint(format!("pull {name}"), why, kind.hint(&name));
+    Err(PullError { cause, is_timeout })
 }
 
-/// Reads the engine's messages to the end and reports the progress. An error is the reason for a failed pull.
+/// Reads the engine's messages to the end and reports the progress.
 async fn forward_pull_progress(
-    messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
-    mut start_timeout: Option<Duration>,
+    messages: impl Stream<Item = Result<CreateImageInfo, Error>>,
+    timeouts: PullTimeouts,
     mut report: impl FnMut(PullProgress),
-) -> std::result::Result<(), String> {
+) -> Result<(), Interruption> {
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
     let mut progress_at = Instant::now();
+    let mut idle_timeout = if timeouts == PullTimeouts::Short {
+        SHORT_START_TIMEOUT
+    } else {
+        IDLE_TIMEOUT
+    };
     loop {
-        let idle_timeout = if layers.are_downloaded() {
-            UNPACK_TIMEOUT
+        let message = if timeouts == PullTimeouts::None {
+            messages.next().await
         } else {
-            start_timeout.take().unwrap_or(IDLE_TIMEOUT)
+            let next = timeout(idle_timeout, messages.next()).await;
+            next.map_err(|_| Interruption::Timeout(idle_timeout))?
         };
-        match timeout_at(progress_at + idle_timeout, messages.next()).await {
-            Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
-            Ok(None) => return Ok(()),
-            Ok(Some(Err(err))) => return Err(failure::engine_error_message(&err)),
-            Ok(Some(Ok(info))) => {
-                let before = layers.clone();
-                layers.record(info);
-                // With containerd's image store, the engine keeps repeating the count of a stalled download.
-                if layers != before || layers.are_downloaded() {
-                    progress_at = Instant::now();
-                }
-                report(layers.progress());
-            }
+        let Some(message) = message else { return Ok(()) };
+        let info = message.map_err(|err| Interruption::Error(failure::engine_error_message(&err)))?;
+
+        let before = layers.clone();
+        layers.record(info);
+        report(layers.progress());
+        idle_timeout = if layers.are_downloaded() {
+            PROGRESS_TIMEOUT
+        } else {
+            IDLE_TIMEOUT
+        };
+
+        // With containerd's image store, the engine keeps repeating the count of a stalled download.
+        if layers != before || layers.are_downloaded() {
+            progress_at = Instant::now();
+        } else if timeouts != PullTimeouts::None && progress_at.elapsed() > PROGRESS_TIMEOUT {
+            return Err(Interruption::Timeout(PROGRESS_TIMEOUT));
         }
     }
 }
 
-/// The next step for the user. `docker pull` uses the user's log-in, which this program doesn't know.
-fn pull_failure_hint(image_name: &str, why: &str) -> String {
-    let why = why.to_lowercase();
-    let is_refused = ["toomanyrequests", "rate limit", "unauthorized", "denied"]
-        .iter()
-        .any(|word| why.contains(word));
-    if is_refused {
-        let check = if why.contains("does not exist") {
-            "check the name; if it is right: "
-        } else {
-            ""
-        };
-        format!("{check}run `docker login`, then `docker pull {image_name}`, which uses your account")
-    } else {
-        format!("check your network and try `docker pull {image_name}`, or use a local image (replab image list)")
+/// The cause of a failed pull. Engines only report it in words, and each has its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FailureKind {
+    FullDisk,
+    RateLimit,
+    Denied,
+    Network,
+    Unknown,
+}
+
+impl FailureKind {
+    fn of(error: &str) -> Self {
+        const WORDS: [(FailureKind, &[&str]); 4] = [
+            (FailureKind::FullDisk, &["no space left", "disk quota exceeded"]),
+            (
+                FailureKind::RateLimit,
+                &["toomanyrequests", "too many requests", "rate limit"],
+            ),
+            (FailureKind::Denied, &["unauthorized", "access denied", "denied:"]),
+            (
+                FailureKind::Network,
+                &[
+                    "dial tcp",
+                    "no such host",
+                    "timeout",
+                    "deadline exceeded",
+                    "connection re",
+                    "unreachable",
+                    "proxyconnect",
+                    "x509",
+                    "unexpected eof",
+                ],
+            ),
+        ];
+        let error = error.to_lowercase();
+        let found = WORDS
+            .iter()
+            .find(|(_, words)| words.iter().any(|word| error.contains(word)));
+        found.map_or(Self::Unknown, |(kind, _)| *kind)
+    }
+
+    /// The cause in plain words, and the next step. Only `docker pull` knows the user's account.
+    fn hint(self, image: &str) -> String {
+        let with_account =
+            format!("replab pulls anonymously, so to use your Docker account, run `docker pull {image}` yourself");
+        match self {
+            Self::FullDisk => {
+                "Docker's disk is full: `replab clean` removes old labs, and `docker system df` shows what \
+                               else takes space. Docker Desktop's settings can enlarge its disk"
+                    .to_owned()
+            }
+            Self::RateLimit => {
+                format!("this address has reached the registry's rate limit: try again later. {with_account}")
+            }
+            Self::Denied => format!("check the image's name. {with_account}"),
+            Self::Network => {
+                "Docker can't reach the registry: check your network and Docker's proxy settings".to_owned()
+            }
+            Self::Unknown => format!("try `docker pull {image}`, or use a local image (replab image list)"),
+        }
     }
 }
 
@@ -191,13 +296,13 @@ mod tests {
     /// Lines of an engine, each after so many seconds of silence.
     async fn follow_lines(
         lines: &[(u64, &'static str, &'static str)],
-    ) -> (std::result::Result<(), String>, Vec<PullProgress>) {
+    ) -> (Result<(), Interruption>, Vec<PullProgress>) {
         let messages = stream::iter(lines.to_vec()).then(async |(silence, id, status)| {
             tokio::time::sleep(Duration::from_secs(silence)).await;
             Ok(info(id, status, 1_000_000))
         });
         let mut reported = Vec::new();
-        let ended = forward_pull_progress(messages, None, |progress| reported.push(progress)).await;
+        let ended = forward_pull_progress(messages, PullTimeouts::Usual, |progress| reported.push(progress)).await;
         (ended, reported)
     }
 
@@ -214,7 +319,7 @@ mod tests {
         let (ended, reported) = follow_lines(&good).await;
         assert_eq!((ended, reported.len()), (Ok(()), good.len()));
         let (ended, _) = follow_lines(&[(70, "18", "Pulling from library/postgres")]).await;
-        assert_eq!(ended, Err("the engine sent no progress for 60 s".to_owned()));
+        assert_eq!(ended, Err(Interruption::Timeout(IDLE_TIMEOUT)));
         let (ended, _) = follow_lines(&[
             (1, "a", "Download complete"),
             (1, "b", "Downloading"),
@@ -227,36 +332,51 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_repeated_byte_count_is_not_progress() {
         let (ended, reported) = follow_lines(&[(7, "a", "Downloading"); 100]).await;
-        assert_eq!((ended.is_err(), reported.len()), (true, 9));
+        assert_eq!((ended.is_err(), reported.len()), (true, 44));
         let (ended, _) = follow_lines(&[(7, "a", "Extracting"); 100]).await;
         assert_eq!(ended, Ok(()));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn start_timeout_applies_only_to_the_first_answer() {
-        for (silences, succeeds) in [([11, 1], false), ([9, 50], true)] {
+    async fn the_short_timeout_applies_only_to_the_first_answer() {
+        for (timeouts, silences, succeeds) in [
+            (PullTimeouts::Short, [11, 1], false),
+            (PullTimeouts::Short, [9, 50], true),
+            (PullTimeouts::Usual, [11, 1], true),
+            (PullTimeouts::None, [900, 900], true),
+        ] {
             let messages = stream::iter(silences).then(async |silence| {
                 tokio::time::sleep(Duration::from_secs(silence)).await;
                 Ok(info("a", "Downloading", 1))
             });
-            let ended = forward_pull_progress(messages, Some(Duration::from_secs(10)), drop).await;
-            assert_eq!(ended.is_ok(), succeeds, "{silences:?}");
+            let ended = forward_pull_progress(messages, timeouts, drop).await;
+            assert_eq!(ended.is_ok(), succeeds, "{timeouts:?} {silences:?}");
         }
     }
 
     #[test]
-    fn refusal_hints_at_docker_login() {
-        for why in [
-            "toomanyrequests: You have reached your pull rate limit",
-            "unauthorized: authentication required",
-            "pull access denied for x, repository does not exist or may require 'docker login'",
+    fn the_engines_words_name_the_cause() {
+        for (error, kind) in [
+            ("write /usr/lib/x: no space left on device", FailureKind::FullDisk),
+            (
+                "toomanyrequests: You have reached your pull rate limit",
+                FailureKind::RateLimit,
+            ),
+            (
+                "unexpected status from HEAD request: 429 Too Many Requests",
+                FailureKind::RateLimit,
+            ),
+            ("unauthorized: authentication required", FailureKind::Denied),
+            (
+                "pull access denied for x, repository does not exist",
+                FailureKind::Denied,
+            ),
+            ("dial tcp: lookup registry.example: no such host", FailureKind::Network),
+            ("net/http: TLS handshake timeout", FailureKind::Network),
+            ("manifest for sha256:4290 not found", FailureKind::Unknown),
         ] {
-            assert!(
-                pull_failure_hint("postgres:18", why).contains("`docker login`, then `docker pull postgres:18`"),
-                "{why}"
-            );
+            assert_eq!(FailureKind::of(error), kind, "{error}");
         }
-        assert!(pull_failure_hint("postgres:18", "no such host").contains("replab image list"));
     }
 
     #[test]

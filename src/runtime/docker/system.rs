@@ -1,5 +1,7 @@
 //! Advice about the engine that depends on the user's operating system.
 
+use std::path::Path;
+
 use crate::install;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,16 @@ impl System {
         } else {
             Self::Linux
         }
+    }
+
+    /// Whether an engine is installed. On Linux, the `docker` client is often there without one.
+    pub(super) fn has_engine_program(self) -> bool {
+        let (program, usual_path) = match self {
+            Self::Linux => ("dockerd", "/usr/sbin/dockerd"),
+            Self::Wsl => ("docker", "/usr/sbin/dockerd"),
+            Self::Mac => ("docker", "/Applications/Docker.app/Contents/Info.plist"),
+        };
+        install::find_in_path(program).is_some() || Path::new(usual_path).is_file()
     }
 
     pub(super) fn how_to_start(self) -> &'static str {

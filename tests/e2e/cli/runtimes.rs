@@ -141,7 +141,7 @@ fn runtimes_are_tried_in_order() {
 
     if let Some(env) = TestEnv::on(Backend::Process) {
         let (runtime, err) = selected_runtime(&env, &[], &[("DOCKER_HOST", "unix:///nonexistent")]);
-        in_order(&err, &["Docker isn't reachable", phrases::USING_PROGRAMS]);
+        in_order(&err, &[phrases::DOCKER_STOPPED, phrases::USING_PROGRAMS]);
         assert_eq!(runtime, "process");
     }
 

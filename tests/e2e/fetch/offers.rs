@@ -245,7 +245,7 @@ fn working_lab_without_docker_prints_no_error_or_advice() {
     // An engine that the user named gets a remark.
     let (code, text) = run(&env, "export DOCKER_HOST=unix:///nonexistent", LAB);
     assert!(
-        code == 0 && text.contains("Docker isn't reachable") && !text.contains("sudo"),
+        code == 0 && text.contains(phrases::DOCKER_STOPPED) && !text.contains("sudo"),
         "{text}"
     );
 }

@@ -4,6 +4,7 @@
     DOCKER_HOST=unix:///tmp/colima.sock replab up
 
 The containers are real. Only the ports of labs that were started through the new socket are forwarded.
+Press Enter to start a machine that is stopped.
 """
 
 import argparse
@@ -23,11 +24,18 @@ def main() -> None:
     parser.add_argument("socket", help="the socket to create")
     args = parser.parse_args()
 
+    machine = MACHINES[args.machine]
+    if machine.is_stopped:
+        print("ready", flush=True)
+        if not sys.stdin.readline():
+            return
+
     with socket.create_server(args.socket, family=socket.AF_UNIX) as listener:
-        proxy = Proxy(MACHINES[args.machine], args.engine)
+        proxy = Proxy(machine, args.engine)
         spawn(proxy.accept_forever, listener)
         spawn(proxy.scan_forever)
-        print("ready", flush=True)
+        if not machine.is_stopped:
+            print("ready", flush=True)
         try:
             sys.stdin.read()
         finally:

@@ -41,12 +41,18 @@ def receive(client: socket.socket) -> bytes:
     raise ConnectionResetError
 
 
+def respond(client: socket.socket, status: int, answer: Json) -> None:
+    client.sendall(f"HTTP/1.1 {status} Proxied\r\nConnection: close\r\n\r\n{json.dumps(answer)}".encode())
+
+
 class Proxy:
     def __init__(self, machine: Machine, engine: str) -> None:
         self.machine = machine
         self.engine = engine
         self.labs: dict[str, Lab] = {}
         self.lock = threading.Lock()
+        self.awake_at: float | None = None
+        self.lacks_image = machine.lacks_image
 
     def connect(self) -> socket.socket:
         server = socket.socket(socket.AF_UNIX)
@@ -95,7 +101,12 @@ class Proxy:
             method, url = head.decode().split()[:2]
             path = urlsplit(url).path
 
-            if method == "GET" and ("/networks/" in path or path.endswith(("/version", "/info"))):
+            self.wake()
+            if path.endswith("/images/create"):
+                self.pull(client)
+            elif self.lacks_image and re.search("/images/.+/json$", path):
+                respond(client, 404, {"message": "No such image"})
+            elif method == "GET" and ("/networks/" in path or path.endswith(("/version", "/info"))):
                 self.describe(client, url)
             elif self.machine.clock_steps_back and "timestamps=true" in url:
                 self.follow_log(client, url)
@@ -103,6 +114,21 @@ class Proxy:
                 self.create_container(client, head, body)
             else:
                 self.pass_on(client, head, body)
+
+    def wake(self) -> None:
+        self.awake_at = self.awake_at or time.monotonic() + self.machine.wake_delay_s
+        time.sleep(max(0, self.awake_at - time.monotonic()))
+
+    def pull(self, client: socket.socket) -> None:
+        time.sleep(self.machine.pull_delay_s)
+        if self.machine.pull_error:
+            respond(client, 500, {"message": self.machine.pull_error})
+            return
+
+        # This fails if the client has stopped waiting, and that ends a real pull too.
+        client.sendall(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+        self.lacks_image = False
+        client.sendall(b'{"status": "Pull complete", "id": "layer"}\r\n')
 
     def pass_on(self, client: socket.socket, head: bytes, body: bytes) -> None:
         if b"upgrade" not in head.lower():
@@ -123,7 +149,7 @@ class Proxy:
             if lab_id := answer["Labels"].get(LAB_LABEL):
                 to_host = Forwarder(gateway, "127.0.0.1", f"br-{answer['Id'][:12]}", self.machine.holds_small_packets)
                 self.labs.setdefault(lab_id, Lab(peer_pid(client), to_host, Forwarder("127.0.0.1", HIDDEN_ADDRESS)))
-        client.sendall(f"HTTP/1.1 {status} Proxied\r\nConnection: close\r\n\r\n{json.dumps(answer)}".encode())
+        respond(client, status, answer)
 
     def follow_log(self, client: socket.socket, url: str) -> None:
         [since] = parse_qs(urlsplit(url).query).get("since", ["0"])

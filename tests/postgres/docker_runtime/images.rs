@@ -87,9 +87,10 @@ async fn unreachable_registry_is_reported() {
         explicit: Some("127.0.0.1:1/nothing".into()),
         major: 18,
     };
-    let err = docker::pull(&engine, &choice, None, |_| {})
+    let err = docker::pull(&engine, &choice, docker::PullTimeouts::Usual, |_| {})
         .await
-        .expect_err("no registry");
+        .expect_err("no registry")
+        .cause;
     assert!(err.why.contains("refused") && err.hint.is_some(), "{err}");
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
 }
