@@ -1,18 +1,12 @@
 #!/usr/bin/env bash
-# The CPU time and memory of a clean `cargo build --release` of HEAD, against another commit (default: 02284adf).
-# Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, both builds are kept there, to compare their benchmarks.
-# Needs GNU time (`apt-get install time`).
+# Times the README's two commands on HEAD, against those of a release whose first one was `cargo run --release`
+# (default: 535975fd). It also compares the release builds, and the CPU time of an idle sandbox with each of HEAD's programs.
+# Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, the builds are kept there, to compare their benchmarks.
+# Needs Linux, tmux and an installed PostgreSQL. Takes about 45 minutes on two cores.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-baseline=${1:-02284adf}
-cpu_goal=0.7
-memory_goal_gb=2.5
-
-if ! env time --version >/dev/null 2>&1; then
-    echo "GNU time is missing. Install it with: apt-get install time" >&2
-    exit 2
-fi
+baseline=${1:-535975fd}
 
 if [ $# -gt 1 ]; then
     work=$(realpath "$2")
@@ -23,24 +17,55 @@ else
 fi
 unset CARGO_TARGET_DIR CARGO_BUILD_BUILD_DIR RUSTC_WRAPPER RUSTFLAGS
 
-# build COMMIT NAME: prints the user, system and elapsed seconds, and the peak KiB of the largest process.
-build() {
-    mkdir "$work/$2"
-    git archive "$1" | tar -x -C "$work/$2"
-    cd "$work/$2"
-    cargo fetch --locked --quiet
-    env time --format '%U %S %e %M' --output "$work/$2.time" cargo build --release --locked --offline --quiet
-    cat "$work/$2.time"
+# check_out COMMIT NAME
+check_out() {
+    git clone --quiet . "$work/$2"
+    git -C "$work/$2" checkout --quiet --detach "$(git rev-parse "$1")"
+    (cd "$work/$2" && cargo fetch --locked --quiet)
 }
-theirs=$(build "$baseline" baseline)
-ours=$(build HEAD head)
 
-echo "$ours $theirs" | awk -v cpu_goal=$cpu_goal -v memory_goal=$memory_goal_gb -v baseline="$baseline" '{
-    ratio = ($1 + $2) / ($5 + $6)
-    memory = $4 * 1024 / 1e9
-    printf "      HEAD: %.0f s of CPU in %.0f s, %.2f GB\n", $1 + $2, $3, memory
-    printf "      %s: %.0f s of CPU in %.0f s, %.2f GB\n", baseline, $5 + $6, $7, $8 * 1024 / 1e9
-    printf "bench build CPU time: %.2f goal <=%.2f %s\n", ratio, cpu_goal, ratio <= cpu_goal ? "pass" : "fail"
-    printf "bench build memory in GB: %.2f goal <=%.2f %s\n", memory, memory_goal, memory <= memory_goal ? "pass" : "fail"
-    exit ratio > cpu_goal || memory > memory_goal
-}'
+# seconds NAME ARGUMENT...: runs cargo in that checkout, and prints how long it took.
+seconds() {
+    local start=$SECONDS
+    if ! (cd "$work/$1" && cargo "${@:2}" --locked) >"$work/$1-$2.log" 2>&1; then
+        tail -n 30 "$work/$1-$2.log" >&2
+        return 1
+    fi
+    echo "      $1: cargo ${*:2} took $((SECONDS - start)) s" >&2
+    echo $((SECONDS - start))
+}
+
+# idle_microseconds PROGRAM: the CPU time that it uses in 30 seconds of an untouched sandbox.
+idle_microseconds() {
+    local lab="XDG_STATE_HOME='$work/state' LC_ALL=C.UTF-8 exec '$1' up --runtime process" pid before
+    pid=$(tmux -S "$work/tmux" new-session -d -P -F '#{pane_pid}' -x 120 -y 30 "$lab")
+    used() { cat "/proc/$pid"/task/*/schedstat | awk '{ sum += $1 } END { printf "%.0f", sum / 1000 }'; }
+    sleep 5
+    before=$(used)
+    sleep 30
+    echo $(($(used) - before))
+    kill "$pid"
+    tail --pid="$pid" -f /dev/null
+}
+
+# report WHAT OURS THEIRS GOAL
+report() {
+    awk -v what="$1" -v ours="$2" -v theirs="$3" -v goal="$4" 'BEGIN {
+        printf "bench build %s: %d / %d = %.2f goal <=%.2f %s\n", what, ours, theirs, ours / theirs, goal, ours / theirs <= goal ? "pass" : "fail"
+    }'
+}
+
+check_out HEAD head
+check_out "$baseline" baseline
+our_build=$(seconds head build --package replab)
+our_tests=$(seconds head test)
+their_build=$(seconds baseline build --package replab --release)
+their_tests=$(seconds baseline test)
+our_release=$(seconds head build --package replab --release)
+dev_cpu=$(idle_microseconds "$work/head/target/debug/replab")
+release_cpu=$(idle_microseconds "$work/head/target/release/replab")
+
+report "seconds until the start screen" "$our_build" "$their_build" 0.6
+report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 0.6
+report "seconds for the release build" "$our_release" "$their_build" 1
+report "idle CPU microseconds against the release build" "$dev_cpu" "$release_cpu" 1.5

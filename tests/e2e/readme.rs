@@ -37,7 +37,7 @@ fn command(line: &str) -> &str {
 fn the_two_commands_are_what_ci_runs() {
     let blocks = blocks("README.md");
     let commands: Vec<&str> = blocks[0].lines().map(command).collect();
-    assert_eq!(commands, ["cargo run --release", "cargo test"]);
+    assert_eq!(commands, ["cargo run", "cargo test"]);
 
     let runs_the_tests = |line: &str| !line.starts_with('#') && line.ends_with("cargo test --locked");
     assert!(read(".ci/run").lines().any(runs_the_tests));
