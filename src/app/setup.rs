@@ -87,7 +87,7 @@ impl fmt::Display for NoRuntimeError {
         match self.missing {
             Missing::AnyRuntime => writeln!(f, "no usable Docker engine or PostgreSQL installation")?,
             Missing::Version(major) => {
-                writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?
+                writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?;
             }
             Missing::Programs => writeln!(
                 f,

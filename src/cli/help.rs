@@ -262,6 +262,7 @@ mod tests {
     fn only_given_options_without_effect_are_reported() {
         for (args, expected) in [
             ("--runtime auto check a", Some("--runtime has no effect on check")),
+            ("check a --course b", None),
             ("list -q", Some("--quiet has no effect on list")),
             (
                 "run --postgres 15 --set a=b psql",

@@ -12,6 +12,7 @@ use std::process::Command;
 use self::cluster::Cluster;
 use super::applications::Lab;
 use crate::support::env::Backend;
+use crate::support::skip::require_privileged;
 
 fn eject(dir: &Path, image: &str, words: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -42,6 +43,32 @@ fn settings_and_the_rule_reach_the_ejected_files() {
         grep.args(["--recursive", "--exclude=README.md", pattern]).arg(&cluster);
         assert!(grep.status().unwrap().success(), "{pattern}");
     }
+}
+
+#[lab_test]
+fn permissions_of_an_existing_folder_are_only_added_to() {
+    for (before, after) in [(0o2775, 0o2775), (0o700, 0o755)] {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(before)).unwrap();
+        eject(dir.path(), "postgres:18", &[]);
+        assert_eq!(dir.path().metadata().unwrap().permissions().mode() & 0o7777, after);
+    }
+}
+
+#[lab_test]
+fn a_folder_of_another_user_can_be_used() {
+    if !require_privileged(rustix::process::geteuid().is_root(), "needs root, to change the user") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o777)).unwrap();
+
+    // Without this capability, root can only change the permissions of what it owns.
+    std::os::unix::fs::chown(&dir, Some(54_321), None).unwrap();
+    let mut command = Command::new("setpriv");
+    command.args(["--bounding-set=-fowner", env!("CARGO_BIN_EXE_replab"), "eject"]);
+    assert!(command.arg(dir.path()).status().unwrap().success());
+    assert!(dir.path().join("compose.yaml").exists());
 }
 
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.

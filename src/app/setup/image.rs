@@ -180,7 +180,7 @@ async fn pull_unless_stopped(
     choice: &ImageChoice,
     timeouts: PullTimeouts,
 ) -> Result<Image, PullError> {
-    let pull = pull_with_progress_bar(required, engine, choice, timeouts);
+    let pull = Box::pin(pull_with_progress_bar(required, engine, choice, timeouts));
     if !waiting::is_attended(required) {
         return pull.await;
     }

@@ -109,12 +109,13 @@ impl Search<'_> {
             return Err(WhyNotDocker::NotExpected);
         }
 
-        let engine = match waiting::connect(&self.required, &self.dirs).await {
+        let engine = match Box::pin(waiting::connect(&self.required, &self.dirs)).await {
             Ok(engine) => engine,
             Err(failure) => return Err(self.record_connect_failure(failure)),
         };
 
-        match waiting::for_slow_engine(&self.required, image::find(&self.required, &engine)).await {
+        let search = Box::pin(image::find(&self.required, &engine));
+        match waiting::for_slow_engine(&self.required, search).await {
             Ok(Some(image)) => self.try_image(&engine, image).await,
             Ok(None) => match Pull::for_lab(&self.required, &self.dirs) {
                 Pull::Postponed => Err(WhyNotDocker::PullPostponed(Box::new(engine))),
@@ -151,7 +152,7 @@ impl Search<'_> {
     async fn try_image(&mut self, engine: &Engine, image: Image) -> Result<Found, WhyNotDocker> {
         let info = self.info("docker", image.name.clone());
         let checks = checked_docker_runtime(&self.required, engine, image, &self.lab, self.probes);
-        match waiting::for_slow_engine(&self.required, checks).await {
+        match waiting::for_slow_engine(&self.required, Box::pin(checks)).await {
             Ok(runtime) => Ok((runtime, info)),
             Err(why) => Err(self.record_docker_failure(&why)),
         }

@@ -117,13 +117,12 @@ async fn wait_for_start(
 /// Runs requests to the engine. If they take long, it tells a person so, and lets them stop waiting.
 pub(super) async fn for_slow_engine<T>(
     required: &Requirements<'_>,
-    work: impl Future<Output = Result<T, RuntimeError>>,
+    mut work: impl Future<Output = Result<T, RuntimeError>> + Unpin,
 ) -> Result<T, RuntimeError> {
     if !is_attended(required) {
         return work.await;
     }
 
-    let mut work = Box::pin(work);
     if let Ok(result) = timeout(NOTICE_AFTER, &mut work).await {
         return result;
     }

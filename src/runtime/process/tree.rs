@@ -242,15 +242,18 @@ fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) 
     done && seen_any
 }
 
-/// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up
-/// meanwhile. Also removes the shared memory that the processes had mapped. False if some were still there at the
-/// limit.
+/// Kills every process in the directory. They are all stopped first, so that the postmaster doesn't clean up
+/// meanwhile, and no shell such as that of `restore_command` leaves a new child behind. Also removes the shared memory
+/// that the processes had mapped. False if some were still there at the limit.
 pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
-    let Some(postmaster) = processes_in_data_dir(data_dir).into_iter().next() else {
+    let running = processes_in_data_dir(data_dir);
+    if running.is_empty() {
         return true;
-    };
+    }
 
-    postmaster.try_signal(Signal::STOP);
+    for one in &running {
+        one.try_signal(Signal::STOP);
+    }
     let mut segments = BTreeSet::new();
     let gone = poll_until(limit, || {
         let tree = processes_in_data_dir(data_dir);
@@ -452,6 +455,25 @@ mod tests {
         assert!(processes_in_data_dir(dir.path()).is_empty());
         assert!(try_kill_all(dir.path(), Duration::ZERO));
         assert!(!try_freeze_all(dir.path(), Duration::ZERO));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_shell_that_keeps_forking_leaves_no_child_behind() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let postgres = dir.path().join("postgres");
+        std::os::unix::fs::symlink("/bin/sh", &postgres).expect("a link");
+        let script = "sh -c 'for round in $(seq 300); do sleep 20 & sleep 0.001; done; wait'; true";
+        let mut command = Command::new(postgres);
+        let mut server = command.args(["-c", script]).current_dir(&dir).spawn().expect("started");
+
+        let limit = Duration::from_mins(1);
+        assert!(poll_until(limit, || processes_in_data_dir(dir.path()).len() > 5));
+        assert!(try_kill_all(dir.path(), limit));
+        server.wait().expect("ended");
+        let mut all = list_processes_from_proc();
+        all.retain(|one| has_working_dir(one.pid, dir.path()));
+        assert_eq!(all.len(), 0);
     }
 
     #[test]

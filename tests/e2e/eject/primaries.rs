@@ -17,9 +17,9 @@ CREATE TABLE keyless (line text)"#;
 
 const NOTES: &str = "SELECT string_agg(note, ' ' ORDER BY note) FROM notes";
 
-fn insert(cluster: &Cluster, node: &str, note: &str) {
+fn insert(cluster: &Cluster, node: &str, text: &str) {
     let sql = format!(
-        "WITH new AS (INSERT INTO notes (note) VALUES ('{note}') RETURNING id) \
+        "WITH new AS (INSERT INTO notes (note) VALUES ('{text}') RETURNING id) \
          INSERT INTO \"Order lines\" (note) SELECT id FROM new"
     );
     cluster.until(node, &sql, "INSERT 0 1");

@@ -317,3 +317,18 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
 fn lab_that_is_starting_is_not_healthy() {
     assert!(!Lab::open(None).model.status().healthy);
 }
+
+#[test]
+fn a_file_that_has_to_be_corrected_by_hand_leads_to_a_start() {
+    for (error, leads_to_start) in [
+        (r#"using recovery command file "recovery.conf" is not supported"#, true),
+        (TARGET_NOT_REACHED, false),
+    ] {
+        let mut lab = healthy_lab();
+        lab.state("s1", NodeState::Exited(None));
+        lab.logs("s1", [notice(STARTING), fatal(ServerProcess::Startup, error)]);
+        lab.wait_ms(2_000);
+        let explanation = &lab.problems("s1")[0].explanation;
+        assert_eq!(explanation.contains("`pg_ctl start`"), leads_to_start, "{explanation}");
+    }
+}

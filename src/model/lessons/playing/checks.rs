@@ -200,7 +200,9 @@ impl LessonRunner<'_> {
 
         let log_line = values.iter().find_map(|(condition, value)| match value {
             QuantityValue::Lines(lines) if condition.looks_for_log_line() => lines.last().cloned(),
-            _ => None,
+            QuantityValue::Lines(_) | QuantityValue::Number(_) | QuantityValue::Text(_) | QuantityValue::Unknown => {
+                None
+            }
         });
 
         CheckEvidence {
