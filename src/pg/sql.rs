@@ -46,6 +46,9 @@ pub const CONTROL_NAME: &str = "replab control";
 /// Lessons may use the tables that a learner creates as superuser: goals query them. Their role can read the whole
 /// database, for pg_dump. `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual,
 /// `pg_rewind`, Notes).
+///
+/// Without the `VACUUM`, PostgreSQL 19 writes a page of `pg_proc` to the WAL when a function is first looked up. The
+/// lab's own queries would then reset `replay_lag` on an idle primary.
 pub(super) fn template_setup_script(verifier: &str) -> String {
     let verifier = literal(verifier);
     format!(
@@ -68,6 +71,7 @@ ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT SELECT ON S
 {TABLES}{}{PUBLICATION}{}\
 RESET ROLE;
 ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO {LESSON_ROLE};
+SELECT 'VACUUM pg_catalog.pg_proc' WHERE current_setting('server_version_num')::int >= 190000 \\gexec
 ",
         shared_rows::TABLES,
         learner::FUNCTIONS

@@ -111,9 +111,6 @@ WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIM
 
 /// The lines of the configuration files that can't be applied. Values are left out, because they may contain passwords.
 /// `pending_setting` is the setting's name if it is waiting for a restart.
-///
-/// The caller shortens the path. On PostgreSQL 19, the first lookup of `regexp_replace` writes a page of `pg_proc` to the
-/// WAL, which would reset `replay_lag` on an idle primary.
 pub const CONFIG_ERRORS: &str = "\
 SELECT sourceline, sourcefile, concat_ws(': ', name, error) AS error,
     (SELECT s.name FROM pg_show_all_settings() s WHERE s.name = lower(f.name) AND pending_restart) AS pending_setting
