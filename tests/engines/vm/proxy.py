@@ -100,9 +100,11 @@ class Proxy:
             head, body = data.split(b"\r\n\r\n", 1)
             method, url = head.decode().split()[:2]
             path = urlsplit(url).path
+            # The same endpoint imports the sidecar's image.
+            is_pull = path.endswith("/images/create") and "fromImage" in parse_qs(urlsplit(url).query)
 
             self.wake()
-            if path.endswith("/images/create"):
+            if is_pull:
                 self.pull(client)
             elif self.lacks_image and re.search("/images/.+/json$", path):
                 respond(client, 404, {"message": "No such image"})
