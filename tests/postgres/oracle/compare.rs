@@ -475,8 +475,9 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
         let steady = pair.after.slots.contains(truth);
         let reported = node.slots.iter().find(|s| s.name == truth.name);
 
-        // One that lies idle may be taken for a moment by a standby that can't stream.
-        let is_held = truth.active && !restarts_its_stream(pair.before, truth.pid);
+        // An idle slot may be taken for a moment by a standby that can't stream. The slot sync worker does that
+        // several times a second.
+        let is_held = truth.active && !truth.is_synced && !restarts_its_stream(pair.before, truth.pid);
         let agrees = reported.is_some_and(|s| s.status == truth.status && (s.active || !is_held));
         (steady && !agrees).then(|| {
             finding(

@@ -78,6 +78,8 @@ pub struct Slot {
     pub active: bool,
     /// Of the sender: another one is another connection.
     pub pid: Option<i32>,
+    /// Whether it is a standby's copy of a failover slot.
+    pub is_synced: bool,
 }
 
 /// A client backend. Process ids are reused, sooner in a container.
@@ -105,7 +107,8 @@ SELECT json_build_object(
       'sent', sent_lsn - '0/0'::pg_lsn, 'write', write_lsn - '0/0'::pg_lsn, 'flush', flush_lsn - '0/0'::pg_lsn, 'replay', replay_lsn - '0/0'::pg_lsn,
       'reply', extract(epoch FROM reply_time), 'reply_age', extract(epoch FROM clock_timestamp() - reply_time) * 1000)) FROM pg_stat_replication), '[]'),
   'receiver', (SELECT status FROM pg_stat_wal_receiver),
-  'slots', coalesce((SELECT json_agg(json_build_object('name', slot_name, 'status', wal_status, 'active', active, 'pid', active_pid)) FROM pg_replication_slots), '[]'),
+  'slots', coalesce((SELECT json_agg(json_build_object('name', slot_name, 'status', wal_status, 'active', active, 'pid', active_pid,
+      'is_synced', pg_is_in_recovery() AND to_jsonb(s) ->> 'synced' IS NOT DISTINCT FROM 'true')) FROM pg_replication_slots s), '[]'),
   'waits', coalesce((SELECT json_object_agg(pid, json_build_object('began', extract(epoch FROM coalesce(query_start, state_change)),
       'age', coalesce(extract(epoch FROM clock_timestamp() - query_start) * 1000, 0))) FROM pg_stat_activity WHERE wait_event = 'SyncRep'), '{}'),
   'backends', coalesce((SELECT json_object_agg(pid, json_build_object('state', coalesce(state, ''), 'born', extract(epoch FROM backend_start)::text)) FROM pg_stat_activity WHERE backend_type = 'client backend'), '{}'),
