@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Times the README's two commands on HEAD, against those of a release whose first one was `cargo run --release`
-# (default: 535975fd). It also compares the release builds, and the CPU time of an idle sandbox with each of HEAD's programs.
+# (default: 535975fd). It also compares the release builds, and a sandbox's CPU time and commit latency with each of HEAD's programs.
 # Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, the builds are kept there, to compare their benchmarks.
-# Needs Linux, tmux and an installed PostgreSQL. Takes about 45 minutes on two cores.
+# Needs Linux, tmux and an installed PostgreSQL. Takes 30 to 45 minutes on two cores.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
@@ -35,17 +35,35 @@ seconds() {
     echo $((SECONDS - start))
 }
 
-# idle_microseconds PROGRAM: the CPU time that it uses in 30 seconds of an untouched sandbox.
-idle_microseconds() {
-    local lab="XDG_STATE_HOME='$work/state' LC_ALL=C.UTF-8 exec '$1' up --runtime process" pid before
-    pid=$(tmux -S "$work/tmux" new-session -d -P -F '#{pane_pid}' -x 120 -y 30 "$lab")
-    used() { cat "/proc/$pid"/task/*/schedstat | awk '{ sum += $1 } END { printf "%.0f", sum / 1000 }'; }
+# in_sandbox PROGRAM FUNCTION: opens a sandbox, and calls the function with the program and its process id.
+in_sandbox() {
+    local pid
+    export XDG_STATE_HOME=$work/state LC_ALL=C.UTF-8
+    pid=$(tmux -S "$work/tmux" new-session -d -P -F '#{pane_pid}' -x 120 -y 30 "exec '$1' up --runtime process")
     sleep 5
-    before=$(used)
-    sleep 30
-    echo $(($(used) - before))
+    "$2" "$1" "$pid"
     kill "$pid"
     tail --pid="$pid" -f /dev/null
+}
+
+cpu_microseconds() { cat "/proc/$1"/task/*/schedstat | awk '{ sum += $1 } END { printf "%.0f", sum / 1000 }'; }
+
+# The CPU time that the program uses in 30 seconds, while nobody touches it.
+idle_microseconds() {
+    local before
+    before=$(cpu_microseconds "$2")
+    sleep 30
+    echo $(($(cpu_microseconds "$2") - before))
+}
+
+# The median of 31 readings of the screen's commit latency, with one synchronous standby and 100 writes a second.
+latency_microseconds() {
+    "$1" do "sync first 1 (s1, s2)" >/dev/null 2>&1
+    "$1" do "rate 100" >/dev/null 2>&1
+    for _ in $(seq 31); do
+        sleep 1
+        tmux -S "$work/tmux" capture-pane -p | awk '$1 == "latency" && $3 == "ms" { print $2 * 1000 }'
+    done | sort -n | sed -n 16p
 }
 
 # report WHAT OURS THEIRS GOAL
@@ -62,10 +80,17 @@ our_tests=$(seconds head test)
 their_build=$(seconds baseline build --package replab --release)
 their_tests=$(seconds baseline test)
 our_release=$(seconds head build --package replab --release)
-dev_cpu=$(idle_microseconds "$work/head/target/debug/replab")
-release_cpu=$(idle_microseconds "$work/head/target/release/replab")
+dev_cpu=$(in_sandbox "$work/head/target/debug/replab" idle_microseconds)
+release_cpu=$(in_sandbox "$work/head/target/release/replab" idle_microseconds)
+# The latency varies by a fifth from one sandbox to the next.
+dev_latency=0 release_latency=0
+for _ in 1 2 3; do
+    dev_latency=$((dev_latency + $(in_sandbox "$work/head/target/debug/replab" latency_microseconds)))
+    release_latency=$((release_latency + $(in_sandbox "$work/head/target/release/replab" latency_microseconds)))
+done
 
 report "seconds until the start screen" "$our_build" "$their_build" 0.6
 report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 0.6
 report "seconds for the release build" "$our_release" "$their_build" 1
 report "idle CPU microseconds against the release build" "$dev_cpu" "$release_cpu" 1.5
+report "commit latency in microseconds against the release build" $((dev_latency / 3)) $((release_latency / 3)) 1.2
