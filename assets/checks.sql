@@ -560,7 +560,7 @@ ORDER BY name
   WHERE (pg_stat_file(path, true)).modification > pg_conf_load_time()
   \g (tuples_only=on)
 \else
-  \echo 'Edits that have not been reloaded are not checked, because that needs a superuser.'
+  \echo 'Edits waiting for a reload are not checked, because that needs a superuser.'
 \endif
 
 \if :checks_has_backups
