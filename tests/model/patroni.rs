@@ -230,6 +230,22 @@ fn freeze_and_thaw_say_that_patroni_is_down() {
 }
 
 #[test]
+fn freeze_and_thaw_do_not_wait_for_the_runtimes_event() {
+    let down = NodeState::Exited(Some(1));
+    for (before, frozen) in [(NodeState::Running, NodeState::Frozen), (down.clone(), down)] {
+        let mut lab = healthy_lab();
+        let state = |lab: &Lab| lab.model.first_group().node(&name("s1")).unwrap().state.clone();
+        lab.state("s1", before.clone());
+        lab.command_ok("freeze s1");
+        assert_eq!(state(&lab), frozen);
+        if frozen == NodeState::Frozen {
+            lab.command_ok("thaw s1");
+            assert_eq!(state(&lab), before);
+        }
+    }
+}
+
+#[test]
 fn patronis_messages_do_not_repeat_a_finding() {
     let mut lab = healthy_lab();
     for message in [

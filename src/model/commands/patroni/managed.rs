@@ -290,13 +290,21 @@ impl CommandHandler for ManagedCommand {
     }
 
     fn on_success(&self, model: &mut ModelMut, _: &Completed<'_>) -> Vec<Effect> {
-        if let Self::Power(action @ (PowerAction::Kill | PowerAction::Stop), node) = self {
-            let code = if *action == PowerAction::Kill { 137 } else { 0 };
-            model.set_node_state(node, NodeState::Exited(Some(code)));
-            // The runtime knows no exit code of a server that Patroni has started.
-            if let Some(node) = model.node_mut(node) {
-                node.state = NodeState::Exited(Some(code));
-            }
+        let Self::Power(action, name) = self else {
+            return Vec::new();
+        };
+        // The runtime's event may arrive later than the next command. A server that was down is neither frozen nor thawed.
+        let state = match (action, model.view().node(name).map(|node| &node.state)) {
+            (PowerAction::Kill, _) => NodeState::Exited(Some(137)),
+            (PowerAction::Stop, _) => NodeState::Exited(Some(0)),
+            (PowerAction::Freeze, Some(NodeState::Running)) => NodeState::Frozen,
+            (PowerAction::Thaw, Some(NodeState::Frozen)) => NodeState::Running,
+            _ => return Vec::new(),
+        };
+        model.set_node_state(name, state.clone());
+        // The runtime knows no exit code of a server that Patroni has started.
+        if let Some(node) = model.node_mut(name) {
+            node.state = state;
         }
         Vec::new()
     }
