@@ -180,13 +180,9 @@ fn two_students_play_and_the_teacher_grades_both() {
     ada.browser()
         .until("navigator.clipboard.readText().then((text) => window.copied = text), window.copied?.length > 0");
 
-    // Both labs still run. Ada has answered every question correctly.
+    // Both labs still run.
     output_of(&mut class.compose(&["stop"]));
-    let script = &replab_scenario::load("02").unwrap().script;
-    let questions = (0..script.steps.len())
-        .filter_map(|step| script.question_at_step(step))
-        .count();
-    assert_eq!(grade(&class), json!([["4711", 0], ["ada", questions]]));
+    assert_eq!(grade(&class), json!([["4711", 0], ["ada", learner::full_points("02")]]));
     assert!(class.file("grades/grades.csv").is_file());
 }
 

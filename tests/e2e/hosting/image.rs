@@ -49,7 +49,7 @@ fn volume_keeps_progress_and_hand_ins_but_no_dead_lab() {
     assert_eq!(run(&LIST_LABS), "");
 
     let grades: serde_json::Value = serde_json::from_str(&run(&["replab", "grade", "ada.replab", "--json"])).unwrap();
-    assert_eq!(grades["students"][0]["points"], 1, "{grades}");
+    assert_eq!(grades["students"][0]["points"], learner::full_points("02"), "{grades}");
 }
 
 #[lab_test(extended)]

@@ -531,3 +531,10 @@ pub fn play_on<S: Screen>(terminal: S, lesson: &str, major: u32, detours: &[Deto
     learner.leave_shell();
     learner.terminal
 }
+
+/// The points that the learner earns in a lesson: one for each question, because every answer is correct.
+pub fn full_points(lesson: &str) -> usize {
+    let scenario = replab_scenario::load(lesson).unwrap();
+    let steps = scenario.script.steps.iter();
+    steps.filter(|step| matches!(step.kind, StepKind::Ask(_))).count()
+}
