@@ -391,8 +391,14 @@ async fn smart_shutdown_is_no_healthy_server(mut harness: Harness) {
 async fn unwritable_archive_is_quoted_and_gets_no_fix(mut harness: Harness) {
     let close = run(&["archive on", "restart p", "shell p chmod 500 $ARCHIVE", WRITE_WAL]);
     let diagnosis = check(&mut harness, "archive-command-fails", "p", close).await;
+    assert!(diagnosis.fix.is_empty());
+    // A checkpoint's message can separate the first failure from the command's output. The archiver tries three times.
+    let quotes_output = |lab: &Lab| {
+        let mut evidence = findings(lab, "p").into_iter().flat_map(|found| found.evidence);
+        evidence.any(|line| line.contains("Permission denied")).then_some(())
+    };
+    harness.until_lab("the command's output", quotes_output).await;
     harness.command("shell p chmod 700 $ARCHIVE").await;
-    assert!(diagnosis.evidence.concat().contains("Permission denied") && diagnosis.fix.is_empty());
     harness.close().await;
 }
 
