@@ -307,14 +307,17 @@ async fn subscription_to_a_rejoined_primary_stays_a_problem_without_a_heartbeat(
 
 #[lab_test(extended, multi_thread, servers = 4)]
 async fn subscriber_that_missed_a_switchover_gets_each_row_once() {
-    let Some(harness) = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await
+    let Some(mut harness) = Harness::of_processes_on(18, Topology::with_primaries(2, 1), WriterPlan::default()).await
     else {
         return;
     };
+    // Without a copy of its slot, b would miss what is written while it is down, and the lab would warn about that.
+    let has_copy = "SELECT synced AND NOT temporary FROM pg_replication_slots WHERE slot_name = 'a_to_b'";
+    harness.until_psql("a1", has_copy, "t").await;
     let mut walk = after(harness, "stop b; switchover a1; start b").await;
     until_more_writes(&mut walk).await;
     complete(&mut walk, "reconnect in a").await;
-    assert_eq!(walk.differences().await, []);
+    assert_eq!(walk.differences().await, [], "{}", walk.harness.journal());
     walk.finish().await;
 }
 
@@ -432,7 +435,7 @@ async fn rows_behind_a_cut_between_primaries_are_lag_and_not_lost() {
     assert!(lab.shared.subscription_status[0].missing.unwrap().1 >= 20);
     assert_eq!(lab.shared.row_gaps, []);
     let screen = picture(lab, &view(), (80, 24));
-    let lag = screen.split_once("max lag ").unwrap().1;
+    let lag = screen.split_once("  lag ").expect(&screen).1;
     assert_eq!(lag.split(' ').nth(1), Some("kB"), "{screen}");
     walk.finish().await;
 }
