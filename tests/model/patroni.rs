@@ -232,8 +232,13 @@ fn freeze_and_thaw_say_that_patroni_is_down() {
 #[test]
 fn freeze_and_thaw_do_not_wait_for_the_runtimes_event() {
     let down = NodeState::Exited(Some(1));
-    for (before, frozen) in [(NodeState::Running, NodeState::Frozen), (down.clone(), down)] {
+    for (rules, before, frozen) in [
+        (Rules::default(), NodeState::Running, NodeState::Frozen),
+        (Rules::default(), down.clone(), down),
+        (Rules::V5, NodeState::Running, NodeState::Running),
+    ] {
         let mut lab = healthy_lab();
+        lab.model.shared.rules = rules;
         let state = |lab: &Lab| lab.model.first_group().node(&name("s1")).unwrap().state.clone();
         lab.state("s1", before.clone());
         lab.command_ok("freeze s1");

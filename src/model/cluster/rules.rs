@@ -171,6 +171,12 @@ impl Rules {
         self >= Self::V6
     }
 
+    /// Whether, under Patroni, a server is frozen or thawed as soon as that command ends. Before, only the runtime's
+    /// event changed its state, so a quick `thaw` could be refused.
+    pub(crate) fn applies_freeze_at_once_under_patroni(self) -> bool {
+        self >= Self::V6
+    }
+
     /// Whether a user's failover polls again if a healthy standby was too slow to answer. Before, it failed at once.
     pub(crate) fn polls_slow_standbys_again(self) -> bool {
         self >= Self::V6

@@ -293,12 +293,13 @@ impl CommandHandler for ManagedCommand {
         let Self::Power(action, name) = self else {
             return Vec::new();
         };
-        // The runtime's event may arrive later than the next command. A server that was down is neither frozen nor thawed.
+        let applies_freeze = model.shared.rules.applies_freeze_at_once_under_patroni();
+        // A server that was down is neither frozen nor thawed.
         let state = match (action, model.view().node(name).map(|node| &node.state)) {
             (PowerAction::Kill, _) => NodeState::Exited(Some(137)),
             (PowerAction::Stop, _) => NodeState::Exited(Some(0)),
-            (PowerAction::Freeze, Some(NodeState::Running)) => NodeState::Frozen,
-            (PowerAction::Thaw, Some(NodeState::Frozen)) => NodeState::Running,
+            (PowerAction::Freeze, Some(NodeState::Running)) if applies_freeze => NodeState::Frozen,
+            (PowerAction::Thaw, Some(NodeState::Frozen)) if applies_freeze => NodeState::Running,
             _ => return Vec::new(),
         };
         model.set_node_state(name, state.clone());
