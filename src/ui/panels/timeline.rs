@@ -198,9 +198,11 @@ fn ranked_lines<'a>(diagram: &'a Diagram<'a>, model: Model) -> Vec<(Importance, 
             }
             LaneOwner::Node(name) => match (is_healthy(row), mentions.contains(name.as_str())) {
                 (false, true) => Importance::Essential(3),
-                (true, false) => Importance::Ordinary(1),
-                _ => Importance::Ordinary(0),
+                (true, false) => Importance::Ordinary(2),
+                _ => Importance::Ordinary(1),
             },
+            // A restored copy's own lane shows the backup that it began with.
+            LaneOwner::Backups if newest_copy.is_some() => Importance::Ordinary(0),
             LaneOwner::Backups => Importance::Essential(3),
             _ => Importance::Heading,
         };
