@@ -289,23 +289,28 @@ impl CommandHandler for ManagedCommand {
         Vec::new()
     }
 
-    fn on_success(&self, model: &mut ModelMut, _: &Completed<'_>) -> Vec<Effect> {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         let Self::Power(action, name) = self else {
             return Vec::new();
         };
         let applies_freeze = model.shared.rules.applies_freeze_at_once_under_patroni();
-        // A server that was down is neither frozen nor thawed.
-        let state = match (action, model.view().node(name).map(|node| &node.state)) {
-            (PowerAction::Kill, _) => NodeState::Exited(Some(137)),
-            (PowerAction::Stop, _) => NodeState::Exited(Some(0)),
-            (PowerAction::Freeze, Some(NodeState::Running)) if applies_freeze => NodeState::Frozen,
-            (PowerAction::Thaw, Some(NodeState::Frozen)) if applies_freeze => NodeState::Running,
-            _ => return Vec::new(),
-        };
-        model.set_node_state(name, state.clone());
-        // The runtime knows no exit code of a server that Patroni has started.
-        if let Some(node) = model.node_mut(name) {
-            node.state = state;
+        match (action, model.view().node(name).map(|node| &node.state)) {
+            (PowerAction::Kill | PowerAction::Stop, _) => {
+                let code = if *action == PowerAction::Kill { 137 } else { 0 };
+                model.set_node_state(name, NodeState::Exited(Some(code)));
+                // The runtime knows no exit code of a server that Patroni has started.
+                if let Some(node) = model.node_mut(name) {
+                    node.state = NodeState::Exited(Some(code));
+                }
+            }
+            // A server that was down is neither frozen nor thawed.
+            (PowerAction::Freeze, Some(NodeState::Running)) if applies_freeze => {
+                model.set_node_state_after(ended.id, name, NodeState::Frozen);
+            }
+            (PowerAction::Thaw, Some(NodeState::Frozen)) if applies_freeze => {
+                model.set_node_state_after(ended.id, name, NodeState::Running);
+            }
+            _ => {}
         }
         Vec::new()
     }
