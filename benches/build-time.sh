@@ -35,16 +35,15 @@ seconds() {
     echo $((SECONDS - start))
 }
 
-# in_sandbox PROGRAM FUNCTION: opens a sandbox, and calls the function with the program and its process id.
-in_sandbox() {
-    local pid
+# in_sandbox PROGRAM FUNCTION: opens a sandbox, and calls the function with the program and its process id. The sandbox
+# is closed even if the function fails.
+in_sandbox() (
     export XDG_STATE_HOME=$work/state LC_ALL=C.UTF-8
     pid=$(tmux -S "$work/tmux" new-session -d -P -F '#{pane_pid}' -x 120 -y 30 "exec '$1' up --runtime process")
+    trap 'kill "$pid"; tail --pid="$pid" -f /dev/null' EXIT
     sleep 5
     "$2" "$1" "$pid"
-    kill "$pid"
-    tail --pid="$pid" -f /dev/null
-}
+)
 
 cpu_microseconds() { cat "/proc/$1"/task/*/schedstat | awk '{ sum += $1 } END { printf "%.0f", sum / 1000 }'; }
 
@@ -58,12 +57,16 @@ idle_microseconds() {
 
 # The median of 31 readings of the screen's commit latency, with one synchronous standby and 100 writes a second.
 latency_microseconds() {
-    "$1" do "sync first 1 (s1, s2)" >/dev/null 2>&1
-    "$1" do "rate 100" >/dev/null 2>&1
+    "$1" do "sync first 1 (s1, s2)" >/dev/null
+    "$1" do "rate 100" >/dev/null
     for _ in $(seq 31); do
         sleep 1
-        tmux -S "$work/tmux" capture-pane -p | awk '$1 == "latency" && $3 == "ms" { print $2 * 1000 }'
-    done | sort -n | sed -n 16p
+        tmux -S "$work/tmux" capture-pane -p | awk '
+            $1 == "latency" && $3 == "ms" { printf "%.0f\n", $2 * 1000 }
+            $1 == "latency" && $3 == "µs" { print $2 }'
+    done | sort -n | awk '
+        NR == 16 { print }
+        END { if (NR != 31) { print "the screen showed a latency " NR " times out of 31" > "/dev/stderr"; exit 1 } }'
 }
 
 # report WHAT OURS THEIRS GOAL
