@@ -22,8 +22,9 @@ use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 9] = [
+const RELEASES: [&str; 10] = [
     "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf", "535975fd",
+    "a266514c",
 ];
 
 /// Asserts that every released name of this kind still exists.
@@ -408,6 +409,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-08-learner",
         "sandbox-02284adf",
         "sandbox-535975fd",
+        "sandbox-a266514c",
         "sandbox-expire-failover",
         "sandbox-failover-warning",
         "sandbox-patroni",
@@ -472,20 +474,26 @@ fn a_released_drill_gets_the_same_grades_and_report() {
 
 #[test]
 fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades() {
-    assert_same_course_grades("901b8b00", &[]);
+    assert_same_grades("901b8b00", &["--course", "course"]);
 }
 
 #[test]
 fn a_released_course_with_extensions_and_a_corrected_lesson_gets_the_same_grades() {
-    assert_same_course_grades("02284adf", &["--extensions", "extensions.toml"]);
-    assert_same_course_grades("535975fd", &["--extensions", "extensions.toml"]);
+    for release in ["02284adf", "535975fd"] {
+        assert_same_grades(release, &["--course", "course", "--extensions", "extensions.toml"]);
+    }
 }
 
-fn assert_same_course_grades(release: &str, options: &[&str]) {
+#[test]
+fn released_hand_ins_of_built_in_lessons_get_the_same_grades() {
+    assert_same_grades("a266514c", &[]);
+}
+
+fn assert_same_grades(release: &str, options: &[&str]) {
     let folder = format!("{ROOT}/tests/released/{release}/homework");
     let out = tempfile::tempdir().unwrap();
     let output = Program::new(env!("CARGO_BIN_EXE_replab"))
-        .args(["grade", "in", "--course", "course", "--json", "--report"])
+        .args(["grade", "in", "--json", "--report"])
         .arg(out.path().join("grades.csv"))
         .arg("--gradebook")
         .arg(out.path().join("gradebook.csv"))
@@ -505,7 +513,13 @@ fn assert_same_course_grades(release: &str, options: &[&str]) {
 
 #[test]
 fn released_hand_ins_with_repair_tests_get_the_same_reports() {
-    for (release, name) in [("901b8b00", "drill"), ("02284adf", "spare"), ("535975fd", "archive")] {
+    for (release, name) in [
+        ("901b8b00", "drill"),
+        ("02284adf", "spare"),
+        ("535975fd", "archive"),
+        ("a266514c", "20"),
+        ("a266514c", "23"),
+    ] {
         let folder = format!("{ROOT}/tests/released/{release}/homework");
         let hand_in = fs::read(format!("{folder}/in/{name}.replab")).unwrap();
         let report = Report::from_lab(&RecordingIndex::load(&hand_in).unwrap().1);
@@ -541,6 +555,17 @@ fn a_released_progress_file_with_a_bookmark_is_read() {
         assert_eq!(progress["right"], right);
         assert_eq!(progress["questions"], questions);
     }
+}
+
+#[test]
+fn a_released_progress_file_of_the_built_in_course_is_read() {
+    let listed = printed_for_homework("a266514c", "list");
+    let lessons = listed.as_array().unwrap().iter();
+    let done: Vec<Value> = lessons
+        .filter(|lesson| lesson["progress"]["done"].is_string())
+        .map(|lesson| json!([lesson["progress"]["right"], lesson["progress"]["questions"]]))
+        .collect();
+    assert_eq!(done, [json!([1, 1]), json!([1, 2])]);
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn chapters_may_share_a_name() {
 #[test]
 fn the_built_in_lessons_keep_their_released_chapters() {
     let released = replab_scenario::released::lessons().iter();
-    for lesson in released.filter(|lesson| ["901b8b00", "02284adf", "535975fd"].contains(&lesson.release)) {
+    for lesson in released.filter(|lesson| ["901b8b00", "02284adf", "535975fd", "a266514c"].contains(&lesson.release)) {
         let old = replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script;
         let today = replab_scenario::load(&lesson.name).unwrap().script;
         for (_, chapter) in old.chapters().skip(1) {
