@@ -247,6 +247,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Probed(node, probe) => poll_standbys::on_probe(model, &node, &probe),
         Msg::FirstAck(node) => {
             promotion::record_first_acked_write(model, &node);
+            model.place_first_acks(&node);
             model.writer.arrived = Some(node);
             Vec::new()
         }

@@ -22,6 +22,7 @@ mod install_script;
 mod labels;
 mod layers;
 mod lesson;
+mod losses;
 mod markdown;
 mod masters;
 mod patroni;

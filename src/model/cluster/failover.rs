@@ -11,7 +11,7 @@
 //!    Unless fencing is off, the old primary is *fenced* (killed) before the deciding poll, because the positions
 //!    aren't final while it can still send WAL.
 //! 3. **Promotion.** The winner gets the synchronous rule without its own name (`carried_rule`), and is then promoted.
-//!    `promotion` makes it the lab's primary, and moves the writer and the heartbeat to it.
+//!    `promotion` makes it the lab's primary, records a `PrimaryChange`, and moves the writer and the heartbeat to it.
 //! 4. **Repointing.** The old primary's other standbys follow the winner. `late_standbys` repoints those that were
 //!    unreachable when they respond again.
 //!
@@ -49,7 +49,9 @@ pub mod election;
 pub mod handover;
 pub(crate) mod late_standbys;
 pub mod lineage;
+pub mod lost_writes;
 pub(crate) mod poll_standbys;
 pub mod primary_change;
 pub(crate) mod promotion;
 pub(crate) mod promotion_check;
+pub(crate) mod reach;

@@ -20,6 +20,7 @@ pub(crate) mod read_routing;
 pub mod readers;
 mod reading_age;
 pub mod shop;
+pub(crate) mod timeline_writes;
 pub mod trace;
 pub mod verdict;
 pub(crate) mod write_results;

@@ -5,6 +5,7 @@ use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, HandoverCommand, PowerAction, PrimaryEffect};
 use crate::cluster::failover::detector::{AutoFailover, FailoverCause};
 use crate::cluster::failover::handover::HandoverKind;
+use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::{poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, OpOutput};
@@ -115,12 +116,12 @@ impl CommandHandler for HandoverCommand {
                     promotion::record_promotion(model, node, *timeline, *fork, names);
                 }
                 let loss_risk = promotion::record_split_brain(model, node).or(ended.op.unsafe_election.clone());
-                return promotion::become_primary(model, node, loss_risk);
+                return promotion::become_primary(model, node, ChangeKind::Failover, loss_risk);
             }
             (Self::Fence(node), _) => {
                 model.set_node_state_after(ended.id, node, NodeState::Exited(Some(137)));
                 if let Some((other, why)) = successor_of_fenced(model.view(), node) {
-                    return promotion::become_primary(model, &other, Some(why));
+                    return promotion::become_primary(model, &other, ChangeKind::Kept, Some(why));
                 }
             }
             (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(handover)) => {

@@ -231,6 +231,10 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
         };
     }
 
+    // The lab can't tell which rows a DELETE has removed.
+    if verification.evaluated && reading.deleted.is_empty() {
+        model.assign_lost_writes(&mut verification);
+    }
     model.verification = Some(verification);
 }
 

@@ -75,6 +75,9 @@ pub struct Loss {
     /// Whether only `server` has them, one side of a split brain. Otherwise `server` is the primary, and lacks them.
     pub is_one_sided: bool,
     pub server: NodeName,
+    /// When the change of the primary was that lost them, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_at: Option<Stamp>,
 }
 
 /// The history of a group's nodes and clients. It continues across `reset`.
@@ -129,6 +132,12 @@ pub(crate) fn record_changes(model: &mut ModelMut) {
         log.is_healthy = primaries < 2 && log.lanes.iter().all(|lane| lane.state().is_healthy());
     }
 
+    if let Some(change) = model.primary_changes.last_mut()
+        && let Some(outage) = log.outages.last()
+        && (outage.from..=outage.to).contains(&change.at)
+    {
+        change.outage_us = Some(outage.to.us_since(outage.from));
+    }
     model.incidents = log;
 }
 
@@ -148,12 +157,6 @@ impl IncidentLog {
     /// Whether writes have failed, and none has been acknowledged for a while.
     pub(crate) fn are_clients_failing(&self) -> bool {
         self.lanes.iter().any(|lane| lane.state() == LaneState::Failing)
-    }
-
-    /// The length of the first outage that ended at this moment or later, in microseconds.
-    pub(crate) fn outage_us_ending_after(&self, at: Stamp) -> Option<u64> {
-        let outage = self.outages.iter().find(|outage| outage.to >= at)?;
-        Some(outage.to.us_since(outage.from))
     }
 
     /// The longest time without an acknowledged write since the cluster was built, in milliseconds. Commits that only
@@ -495,6 +498,7 @@ impl IncidentLog {
                     period,
                     is_one_sided: missing.is_one_sided,
                     server: missing.server.clone(),
+                    lost_at: missing.lost_at,
                 });
             }
         }
@@ -549,9 +553,11 @@ struct MissingWrites<'a> {
     server: &'a NodeName,
     is_one_sided: bool,
     ids: WriteIds,
+    lost_at: Option<Stamp>,
 }
 
-/// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks.
+/// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks, by
+/// the change that lost them.
 fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<MissingWrites<'a>> {
     let acked = ids_union(&model.ledger.acked, &model.ledger.warned);
     let mut lost = verification.lost_ids.clone();
@@ -569,17 +575,30 @@ fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<Missi
                 server: name,
                 is_one_sided: true,
                 ids: ids_intersection(&side.only, &acked),
+                lost_at: None,
             });
         }
     }
 
-    if let Some(primary) = &verification.primary {
-        sets.push(MissingWrites {
-            server: primary,
-            is_one_sided: false,
-            ids: lost,
-        });
+    let Some(primary) = &verification.primary else {
+        return sets;
+    };
+    let missing_on_primary = |ids, lost_at| MissingWrites {
+        server: primary,
+        is_one_sided: false,
+        ids,
+        lost_at,
+    };
+    for change in &model.primary_changes {
+        if let Some(counted) = &change.counted {
+            sets.push(missing_on_primary(
+                ids_intersection(&lost, &counted.writes),
+                Some(change.at),
+            ));
+            lost = ids_difference(&lost, &counted.writes);
+        }
     }
+    sets.push(missing_on_primary(lost, None));
     sets
 }
 

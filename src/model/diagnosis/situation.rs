@@ -10,10 +10,13 @@
 //! `thaw s1` it is `Ok`, after `kill p` it has `NoPrimary`, and after `failover` it has `FailedOver`. That p is still
 //! down becomes a `Fault` with the next action.
 
-use crate::cluster::failover::primary_change::PrimaryChange;
+use crate::cluster::failover::lost_writes::{CountedLoss, EarlierLoss};
+use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
 use crate::cluster::symptom::{Badge, Level};
+use crate::cluster::work::ledger;
 use crate::cluster::work::loss_estimate::LossEstimate;
+use crate::cluster::work::verdict::Verification;
 use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
 
 /// For this long after a promotion, clients that fail are still on their way to the new primary.
@@ -36,9 +39,9 @@ pub enum Situation {
     },
     /// There is a primary, but the clients only get errors.
     WritesFail,
-    /// Acknowledged writes are missing on the primary, perhaps after this failover.
+    /// This failover has lost acknowledged writes. Without one, these are all that the primary lacks.
     LostWrites(Option<Failover>, Loss),
-    /// No acknowledged write is known to be missing after this failover.
+    /// This failover is not known to have lost an acknowledged write.
     FailedOver(Failover, Loss),
     /// The clients can write, but something is wrong. The list is never empty.
     Fault(Vec<Trouble>),
@@ -52,6 +55,8 @@ pub struct Failover {
     pub is_switchover: bool,
     /// For how many microseconds nobody could write. None until a write succeeds, and if the clients were paused.
     pub outage_us: Option<u64>,
+    /// What had been lost before it.
+    pub earlier_loss: Option<EarlierLoss>,
 }
 
 /// The acknowledged writes that the primary lacks.
@@ -59,6 +64,8 @@ pub struct Failover {
 pub enum Loss {
     /// `verify` has counted this many.
     Counted(u64),
+    /// It has counted this many, but an earlier failover may have lost some of them.
+    CountedWithEarlier(u64),
     Estimated(LossEstimate),
 }
 
@@ -66,8 +73,18 @@ impl Loss {
     /// Whether any write is known or estimated to be missing.
     pub fn is_loss(self) -> bool {
         match self {
-            Self::Counted(lost) => lost > 0,
+            Self::Counted(lost) | Self::CountedWithEarlier(lost) => lost > 0,
             Self::Estimated(estimate) => estimate.is_loss(),
+        }
+    }
+}
+
+impl From<&CountedLoss> for Loss {
+    fn from(counted: &CountedLoss) -> Self {
+        if counted.perhaps_earlier.is_empty() {
+            Self::Counted(ledger::count(&counted.writes))
+        } else {
+            Self::CountedWithEarlier(counted.at_most())
         }
     }
 }
@@ -217,38 +234,51 @@ impl Model<'_> {
             return None;
         }
 
-        let promotion = self.last_promotion().filter(|change| !self.has_action_since(change.at));
-        let failover = promotion.zip(self.primary.clone()).map(|(change, primary)| Failover {
-            primary,
-            is_switchover: self.is_switchover(change),
-            outage_us: self.incidents.outage_us_ending_after(change.at),
-        });
-
-        let loss = self.recent_loss(promotion)?;
-        if loss.is_loss() {
-            Some(Situation::LostWrites(failover, loss))
-        } else {
-            Some(Situation::FailedOver(failover?, loss))
-        }
-    }
-
-    /// The count of a `verify` that no action has followed, or else the estimate for this promotion.
-    fn recent_loss(self, promotion: Option<&PrimaryChange>) -> Option<Loss> {
         let verification = self.current_verification();
-        let counted = verification.filter(|verification| !self.has_action_since(verification.asked));
-        let counted = counted.map(|verification| verification.lost);
+        let verification = verification.filter(|verification| !self.has_action_since(verification.asked));
+        let Some(change) = self
+            .last_promotion()
+            .filter(|change| self.is_news(change, verification))
+        else {
+            let lost = verification?.lost;
+            return (lost > 0).then_some(Situation::LostWrites(None, Loss::Counted(lost)));
+        };
 
         // A lesson may ask what was lost, so it gets no estimates.
-        if self.shared.script.is_some() {
-            return Some(counted.map_or(Loss::Estimated(LossEstimate::Unknown), Loss::Counted));
-        }
+        let has_estimates = self.shared.script.is_none();
+        let failover = Failover {
+            primary: change.new.clone(),
+            is_switchover: change.kind == ChangeKind::Switchover,
+            outage_us: change.outage_us,
+            earlier_loss: self.earlier_loss().filter(|loss| loss.is_counted || has_estimates),
+        };
+        let loss = match &change.counted {
+            Some(counted) if counted.at_most() > 0 => Loss::from(counted),
+            Some(_) if has_estimates => self.uncounted_loss_by(change).map_or(Loss::Counted(0), Loss::Estimated),
+            Some(_) => Loss::Counted(0),
+            None if has_estimates => Loss::Estimated(self.estimate_loss_by(change)),
+            None => Loss::Estimated(LossEstimate::Unknown),
+        };
 
-        match (counted, promotion) {
-            (Some(0), Some(change)) => Some(self.uncounted_loss_by(change).map_or(Loss::Counted(0), Loss::Estimated)),
-            (Some(lost), _) => Some(Loss::Counted(lost)),
-            (None, Some(change)) => Some(Loss::Estimated(self.estimate_loss_by(change))),
-            (None, None) => None,
-        }
+        Some(if loss.is_loss() {
+            Situation::LostWrites(Some(failover), loss)
+        } else {
+            Situation::FailedOver(failover, loss)
+        })
+    }
+
+    /// Whether the state line is about this promotion. After an action, a new `verify` brings the promotion back only
+    /// to keep its result apart from an earlier loss. A loss that no change explains comes first.
+    fn is_news(self, change: &PrimaryChange, verification: Option<&Verification>) -> bool {
+        let is_recent = !self.has_action_since(change.at);
+        let Some(verification) = verification else {
+            return is_recent;
+        };
+
+        let earlier = self.earlier_loss().filter(|loss| loss.is_counted);
+        let earlier = earlier.map_or(0, |loss| loss.writes);
+        let own = change.counted.as_ref().map_or(0, CountedLoss::at_most);
+        own + earlier == verification.lost && (is_recent || earlier > 0)
     }
 
     fn has_action_since(self, since: Stamp) -> bool {

@@ -22,6 +22,7 @@ use crate::windows::sql::SqlWindow;
 mod answer;
 mod consequence;
 pub(crate) mod headline;
+mod lost_writes;
 mod measured_effect;
 mod title;
 

@@ -198,9 +198,14 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
 }
 
 fn is_promotion_unverified(model: Model) -> bool {
-    let verified_at = model.verification.as_ref().map(|verification| verification.at);
+    let is_verified = |at| {
+        model
+            .verification
+            .as_ref()
+            .is_some_and(|verification| verification.at >= at)
+    };
     model
-        .timelines
+        .primary_changes
         .last()
-        .is_some_and(|newest| newest.parent.is_some() && Some(newest.at) > verified_at)
+        .is_some_and(|change| !is_verified(change.at))
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
+use replab_model::cluster::failover::lost_writes::CountedLoss;
+use replab_model::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use replab_model::cluster::journal::EntryKind;
 
 use super::*;
@@ -167,6 +169,24 @@ pub fn waiting_election() -> Lab {
     model
 }
 
+fn record_promotion_of_s1(model: &mut Lab, fork: u64, seconds: f64) {
+    let group = &mut model.groups[0];
+    group.timelines.push(timeline(2, Some(fork), "s1", seconds));
+    group.primary_changes.push(PrimaryChange {
+        at: at(seconds),
+        kind: ChangeKind::Failover,
+        old: Some(name("p")),
+        new: name("s1"),
+        old_history: Some(0),
+        history: Some(1),
+        fork: Some(Lsn(fork)),
+        outage_us: None,
+        counted: None,
+        missing_before: None,
+        acked_wal: group.ledger.acked_wal.clone(),
+    });
+}
+
 /// s1 was promoted after p was killed, without a rule, and the clients write to it, slower.
 fn s1_promoted() -> Lab {
     let mut model = loaded();
@@ -178,7 +198,7 @@ fn s1_promoted() -> Lab {
     let mut model = after_a_kill(model, WAL, WAL);
     let wal = WAL + 4_000;
     model.groups[0].primary = Some(name("s1"));
-    model.groups[0].timelines.push(timeline(2, Some(WAL), "s1", 191.2));
+    record_promotion_of_s1(&mut model, WAL, 191.2);
     let all = Some(Lsn(wal));
     let row = SenderRow {
         sent: all,
@@ -250,6 +270,10 @@ pub fn promoted() -> Lab {
         unreadable: Some("p is down".into()),
         ..NodeTally::default()
     };
+    model.groups[0].primary_changes[0].counted = Some(CountedLoss {
+        writes: not_on_s1(),
+        ..CountedLoss::default()
+    });
     model.groups[0].verification = Some(Verification {
         at: at(192.0),
         primary: Some(name("s1")),
@@ -369,7 +393,7 @@ pub fn left_on_the_old_primary() -> Lab {
     set_silent_since(s2, 4_000_000);
     let s1 = node(&mut model, "s1");
     (s1.upstream, s1.history) = (None, Some(1));
-    model.groups[0].timelines.push(timeline(2, Some(had), "s1", 190.9));
+    record_promotion_of_s1(&mut model, had, 190.9);
     model.groups[0].primary = Some(name("s1"));
     model.groups[0].writer.plan.target = Some(name("p"));
     log(

@@ -152,7 +152,7 @@ impl Group {
     }
 
     /// The indexes of the timelines that led to this one, oldest first, and its own.
-    fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
+    pub(crate) fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
         let parent_of = |index: &usize| self.timelines.get(*index)?.parent_index.filter(|parent| parent < index);
         let mut ancestry: Vec<usize> = successors(Some(timeline_index), parent_of).collect();
         ancestry.reverse();

@@ -1,65 +1,182 @@
-//! The last change of the primary, however it came about: by the lab, by Patroni or by hand.
+//! One record for each change of the primary, however it came about: by the lab, by Patroni or by hand. The state line,
+//! the bars, the timeline and the hints read it.
+//!
+//! `promotion::become_primary` creates the record. The rest is added as it becomes known: the new timeline and its fork
+//! with the next sample, the outage with the first acknowledged write, and the lost writes with each `verify`
+//! (`lost_writes.rs`).
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::handover::HandoverKind;
+use crate::cluster::failover::lost_writes::CountedLoss;
+use crate::cluster::failover::reach::Reach;
 use crate::cluster::work::acked_wal::AckedWal;
+use crate::cluster::work::ledger::{WriteIds, count};
 use crate::cluster::work::loss_estimate::{LossEstimate, MissingWrites};
 use crate::cluster::work::verdict::Verification;
-use crate::{Group, Lsn, Stamp};
+use crate::{Group, Lsn, ModelMut, NodeName, Stamp};
 
-/// The lab learns of a promotion, of its timeline and of its handover separately, but within this time.
-const SAME_EVENT_MS: u64 = 5_000;
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeKind {
+    /// A standby was promoted, without waiting for all of the old primary's WAL.
+    Failover,
+    /// The old primary was stopped in order to promote a standby.
+    Switchover,
+    /// The lab has turned to a server that was a primary already, such as the other side of a split brain.
+    Kept,
+    /// The same server continues, perhaps on a new timeline or from a restored backup.
+    Resumed,
+}
+
+impl From<HandoverKind> for ChangeKind {
+    fn from(kind: HandoverKind) -> Self {
+        match kind {
+            HandoverKind::Failover(_) => Self::Failover,
+            HandoverKind::Switchover => Self::Switchover,
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrimaryChange {
     /// When the lab began to treat the new primary as such.
     pub at: Stamp,
+    pub kind: ChangeKind,
+    pub old: Option<NodeName>,
+    pub new: NodeName,
+    /// The old primary's history, as an index into `Group::timelines`.
+    pub old_history: Option<usize>,
+    /// The new primary's history. None until the lab has seen its timeline begin.
+    pub history: Option<usize>,
+    /// Where the two histories part.
+    pub fork: Option<Lsn>,
+    /// For how many microseconds nobody could write. None until a write succeeds, and if the clients were paused.
+    pub outage_us: Option<u64>,
+    /// What the last `verify` has found to be lost in this change.
+    pub counted: Option<CountedLoss>,
+    /// The writes that the old primary was missing, if `verify` has read it since the change before.
+    pub missing_before: Option<WriteIds>,
     /// Where the old primary's acknowledged writes were in its WAL.
-    pub(crate) acked_wal: AckedWal,
+    pub acked_wal: AckedWal,
+}
+
+impl PrimaryChange {
+    /// Whether a standby has replaced the primary.
+    pub fn is_promotion(&self) -> bool {
+        matches!(self.kind, ChangeKind::Failover | ChangeKind::Switchover)
+    }
+}
+
+/// Call this while the lab's primary and the ledger are still those from before the change.
+pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
+    let old = model.last_primary().cloned();
+    let node = model.node(new);
+    let is_own = |history: &usize| {
+        model
+            .timelines
+            .get(*history)
+            .is_some_and(|timeline| timeline.node == *new)
+    };
+    let handover = model.view().active_handover();
+    let handover = handover.filter(|handover| handover.new.as_ref() == Some(new));
+    // The lab's own failover reports the promotion before the timeline.
+    let is_timeline_due = handover.is_some() && node.is_some_and(|node| !node.is_primary());
+    let history = node.and_then(|node| node.history).filter(is_own);
+
+    let change = PrimaryChange {
+        at: model.shared.now,
+        kind: if old.as_ref() == Some(new) {
+            ChangeKind::Resumed
+        } else {
+            kind
+        },
+        old,
+        new: new.clone(),
+        old_history: model.last_primary_history(),
+        history: None,
+        fork: handover.and_then(|handover| handover.elected_at_lsn),
+        outage_us: None,
+        counted: None,
+        missing_before: model.current_verification().map(|last| last.lost_ids.clone()),
+        acked_wal: model.ledger.acked_wal.clone(),
+    };
+    model.primary_changes.push(change);
+    if !is_timeline_due {
+        model.complete_last_change(history);
+    }
+}
+
+/// Call this when a node has begun a timeline, or more is known about its fork. If the lab's primary does that without
+/// a promotion by the lab, it has been restored or has resumed.
+pub(crate) fn follow_timeline(model: &mut ModelMut, name: &NodeName) {
+    let history = model.node(name).and_then(|node| node.history);
+    if model.primary.as_ref() != Some(name) || history.is_none() {
+        return;
+    }
+
+    if model.last_primary_history().is_none_or(|known| Some(known) == history) {
+        model.complete_last_change(history);
+    } else {
+        record(model, name, ChangeKind::Resumed);
+    }
 }
 
 impl Group {
-    /// The last change of the primary, unless the lab only went back to a server that had been a primary all along.
-    pub fn last_promotion(&self) -> Option<&PrimaryChange> {
-        let change = self.primary_change.as_ref()?;
-        let primary = self.primary_node()?;
-        let timeline = self.timelines.get(primary.history?)?;
-        let is_old_timeline = timeline.node == primary.name && change.at.ms_since(timeline.at) > SAME_EVENT_MS;
-        let is_first_primary = timeline.node == primary.name && timeline.parent.is_none();
-        (!is_old_timeline && !is_first_primary).then_some(change)
-    }
-
-    /// Whether a switchover has brought this change about.
-    pub(crate) fn is_switchover(&self, change: &PrimaryChange) -> bool {
-        self.handovers.last().is_some_and(|handover| {
-            let is_same_event = handover
-                .promoted
-                .is_none_or(|at| change.at.ms_since(at) <= SAME_EVENT_MS);
-            handover.kind == HandoverKind::Switchover && handover.failed.is_none() && is_same_event
-        })
-    }
-
-    /// Whether the present primary lacks acknowledged writes of its predecessor, by the count or else by the estimate.
-    pub fn has_lost_writes_in_last_promotion(&self) -> bool {
-        match (self.current_verification(), &self.primary_change) {
-            (Some(verification), _) => verification.lost > 0,
-            (None, Some(change)) => self.estimate_loss_by(change).is_loss(),
-            (None, None) => false,
+    fn complete_last_change(&mut self, history: Option<usize>) {
+        let old_history = self.primary_changes.last().and_then(|change| change.old_history);
+        let fork = old_history
+            .zip(history)
+            .and_then(|(old, new)| self.fork_between(old, new));
+        if let Some(change) = self.primary_changes.last_mut() {
+            change.history = history;
+            change.fork = fork.or(change.fork);
         }
+    }
+
+    /// The server that was the lab's primary last, even if it is a standby now.
+    fn last_primary(&self) -> Option<&NodeName> {
+        match self.primary_changes.last() {
+            Some(change) => Some(&change.new),
+            None => self
+                .primary
+                .as_ref()
+                .or(self.timelines.first().map(|first| &first.node)),
+        }
+    }
+
+    /// The history that this server had as the primary.
+    pub(crate) fn last_primary_history(&self) -> Option<usize> {
+        match self.primary_changes.last() {
+            Some(change) => change.history,
+            None => (!self.timelines.is_empty()).then_some(0),
+        }
+    }
+
+    /// The last change, if it was a promotion, and its server is still the primary.
+    pub fn last_promotion(&self) -> Option<&PrimaryChange> {
+        let change = self.primary_changes.last()?;
+        (change.is_promotion() && self.primary.as_ref() == Some(&change.new)).then_some(change)
     }
 
     /// The last verification, if it has counted the present primary's rows.
     pub fn current_verification(&self) -> Option<&Verification> {
         let verification = self.verification.as_ref()?;
-        let changed_at = self.primary_change.as_ref().map(|change| change.at);
+        let changed_at = self.primary_changes.last().map(|change| change.at);
         let is_current = verification.primary == self.primary && Some(verification.at) >= changed_at;
         (verification.evaluated && is_current).then_some(verification)
     }
 
-    /// What the present primary lacks of its predecessor's acknowledged writes.
-    pub(crate) fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
-        if self.is_switchover(change) {
+    /// Whether a change has lost acknowledged writes, by the count or else by the estimate.
+    pub fn has_lost_writes(&self, change: &PrimaryChange) -> bool {
+        match &change.counted {
+            Some(counted) => counted.at_most() > 0,
+            None => self.estimate_loss_by(change).is_loss(),
+        }
+    }
+
+    /// What the new primary lacks of the acknowledged writes that the old one had.
+    pub fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
+        if self.is_lossless_switchover(change) {
             return LossEstimate::Nothing;
         }
         self.missing_writes_after(change)
@@ -68,7 +185,7 @@ impl Group {
 
     /// What may be lost although `verify` has found every write, because it can't count the commits of other sessions.
     pub(crate) fn uncounted_loss_by(&self, change: &PrimaryChange) -> Option<LossEstimate> {
-        if self.is_switchover(change) {
+        if self.is_lossless_switchover(change) {
             return None;
         }
 
@@ -80,24 +197,37 @@ impl Group {
         matches!(estimate, LossEstimate::Wal(_) | LossEstimate::NothingIfSynchronous).then_some(estimate)
     }
 
-    /// None until it is known where the present primary's timeline began.
+    /// The lab's own switchover waits for all WAL, but Patroni's may promote a standby that is behind.
+    pub(crate) fn is_lossless_switchover(&self, change: &PrimaryChange) -> bool {
+        let has_gap = || {
+            self.missing_writes_after(change)
+                .is_some_and(|missing| missing.bytes > 0)
+        };
+        change.kind == ChangeKind::Switchover && (self.patroni.is_none() || !has_gap())
+    }
+
+    /// None until the fork is known. How far a restored primary has gone back is beyond what the lab remembers.
     fn missing_writes_after(&self, change: &PrimaryChange) -> Option<MissingWrites> {
-        let fork = self.fork_of_primary().or_else(|| self.expected_fork(change))?;
-        Some(change.acked_wal.missing_after_fork(fork))
-    }
-
-    /// A failover only reports the fork at its end, when the other standbys have been repointed.
-    fn expected_fork(&self, change: &PrimaryChange) -> Option<Lsn> {
-        let handover = self.handovers.last().filter(|last| last.promoted == Some(change.at))?;
-        handover.elected_at_lsn
-    }
-
-    fn fork_of_primary(&self) -> Option<Lsn> {
-        let primary = self.primary_node()?;
-        let timeline = self.timelines.get(primary.history?)?;
-        if timeline.node != primary.name {
+        if change.kind == ChangeKind::Resumed {
             return None;
         }
-        timeline.fork
+
+        let mut missing = change.acked_wal.missing_after_fork(change.fork?);
+        missing.writes = missing.writes.max(self.writes_on_skipped_timelines(change));
+        Some(missing)
+    }
+
+    /// How many writes were acknowledged on timelines that the old primary had, and that the new one never reached.
+    fn writes_on_skipped_timelines(&self, change: &PrimaryChange) -> u64 {
+        let Some((old, new)) = change.old_history.zip(change.history) else {
+            return 0;
+        };
+        let is_skipped = |timeline: usize| {
+            self.reach_of_history(old, timeline) == Reach::All && self.reach_of_history(new, timeline) == Reach::Nothing
+        };
+
+        let timelines = self.ledger.timeline_writes.by_timeline.iter();
+        let skipped = timelines.filter(|(timeline, _)| is_skipped(**timeline));
+        skipped.map(|(_, writes)| count(writes)).sum()
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::cluster::failover::handover::{Handover, Timeline};
 use crate::cluster::failover::late_standbys;
-use crate::cluster::failover::primary_change::PrimaryChange;
+use crate::cluster::failover::primary_change::{self, ChangeKind};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::cluster::nodes::roles;
@@ -58,7 +58,8 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
             h.new = Some(node.clone());
             h.old_rule = rule;
             let loss_risk = h.loss_risk.clone();
-            return become_primary(model, &node, loss_risk);
+            let kind = h.kind.into();
+            return become_primary(model, &node, kind, loss_risk);
         }
     }
     Vec::new()
@@ -160,18 +161,22 @@ pub(crate) fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
 
 /// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,
 /// if so.
-pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
+pub fn become_primary(
+    model: &mut ModelMut,
+    name: &NodeName,
+    kind: ChangeKind,
+    loss_risk: Option<String>,
+) -> Vec<Effect> {
+    model.place_writes_of_primary();
+    primary_change::record(model, name, kind);
     model.sampled_rule = None;
     model.remember_rule_before_promotion();
-    let mut acked_wal = model.ledger.acked_wal.clone();
     carry_over_guarantees(model, name, loss_risk);
-    if model.ledger.guaranteed.is_empty() {
-        acked_wal.end_guarantees();
+    if model.ledger.guaranteed.is_empty()
+        && let Some(change) = model.primary_changes.last_mut()
+    {
+        change.acked_wal.end_guarantees();
     }
-    model.primary_change = Some(PrimaryChange {
-        at: model.shared.now,
-        acked_wal,
-    });
 
     let previous_target = model.write_target_name().cloned();
     model.primary = Some(name.clone());
@@ -213,7 +218,7 @@ pub fn start_timeline(
     let known = history(model.view()).and_then(|at| model.timelines.get_mut(at));
     if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
         known.fork = known.fork.or(fork);
-        return;
+        return primary_change::follow_timeline(model, name);
     }
 
     // A standby whose log says that it can't follow has stayed on the timeline that it had.
@@ -239,6 +244,7 @@ pub fn start_timeline(
         parent_index,
     });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
+    primary_change::follow_timeline(model, name);
 }
 
 /// Records the timeline and the rule of a new primary.

@@ -52,6 +52,7 @@ use self::reports::{
 use crate::cluster::command::{Command, PrimaryEffect};
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::handover::HandoverKind;
+use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::promotion;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
@@ -283,6 +284,7 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
         return promotion::become_primary(
             model,
             name,
+            ChangeKind::Kept,
             Some(format!("{name} became the primary without an election")),
         );
     }
@@ -335,7 +337,8 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
             Tone::Good,
             format!("{name} is the primary, on timeline {timeline}"),
         );
-        return promotion::become_primary(model, name, loss_risk);
+        let kind = model.kind_of_patronis_handover().unwrap_or(ChangeKind::Failover);
+        return promotion::become_primary(model, name, kind, loss_risk);
     }
 
     let fork = node.setup().and_then(|s| s.fork);
@@ -353,7 +356,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
         .or(earlier_rule_risk.as_ref())
         .map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
     model.log(EntryKind::PrimaryChanged, tone, text + &risk);
-    promotion::become_primary(model, name, loss_risk)
+    promotion::become_primary(model, name, ChangeKind::Failover, loss_risk)
 }
 
 impl ModelMut<'_> {

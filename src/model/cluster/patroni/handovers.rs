@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::{EtcdKeys, Lease};
 use crate::cluster::failover::detector::FailoverCause;
 use crate::cluster::failover::handover::{Handover, HandoverKind};
+use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::vocabulary::durations::format_micros;
-use crate::{ModelMut, Node, NodeName, Stamp};
+use crate::{Group, ModelMut, Node, NodeName, Stamp};
 
 /// A key that disappears with at most so many seconds left has expired. Otherwise it was deleted.
 const EXPIRED_WITHIN_S: u64 = 1;
@@ -29,6 +30,15 @@ pub(crate) struct Leadership {
     /// The changes of the rule that may explain the loss of guaranteed writes, in words.
     #[serde(default)]
     pub rule_changes: Vec<String>,
+}
+
+impl Group {
+    /// The kind of the handover that Patroni is making, if its keys have shown one yet.
+    pub(crate) fn kind_of_patronis_handover(&self) -> Option<ChangeKind> {
+        let leadership = &self.patroni.as_ref()?.leadership;
+        let pending = leadership.pending.as_ref().map(|handover| handover.kind.into());
+        pending.or(leadership.requested_at.map(|_| ChangeKind::Switchover))
+    }
 }
 
 /// Whether, in a synchronous mode, only a manual failover can have promoted this node. It is asked once for each

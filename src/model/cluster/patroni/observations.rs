@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DynamicConfig, EtcdKeys, ExitReason, MemberStatus, Service, ServiceState, SynchronousMode};
 use super::{clients, handovers, messages};
+use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::promotion;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
@@ -86,7 +87,13 @@ fn adopt_leader(model: &mut ModelMut) -> Vec<Effect> {
                 Tone::Warn,
                 format!("{leader} is the primary: it has the leader key"),
             );
-            promotion::become_primary(model, &leader, Some(format!("{leader} was promoted without Patroni")))
+            let kind = model.kind_of_patronis_handover().unwrap_or(ChangeKind::Kept);
+            promotion::become_primary(
+                model,
+                &leader,
+                kind,
+                Some(format!("{leader} was promoted without Patroni")),
+            )
         }
         _ => Vec::new(),
     }

@@ -85,15 +85,6 @@ impl Model<'_> {
 
     /// Where the histories of a node and the primary part; None if they have the same one, or that isn't known.
     fn fork_from_primary(self, node: &Node) -> Option<Lsn> {
-        let primary = self.primary_node()?;
-        if node.history? == primary.history? {
-            return None;
-        }
-
-        let own = self.history_of(node);
-        let theirs = self.history_of(primary);
-        let common = own.iter().zip(&theirs).take_while(|(a, b)| a.index == b.index).count();
-        let next_timelines = [own.get(common), theirs.get(common)];
-        next_timelines.into_iter().filter_map(|next| next?.fork).min()
+        self.fork_between(node.history?, self.primary_node()?.history?)
     }
 }

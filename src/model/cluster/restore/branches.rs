@@ -2,13 +2,9 @@
 //! primary wrote beyond the fork. The archive may have both, and PostgreSQL follows the newest timeline by default.
 
 use crate::cluster::archive::segment::Segment;
-use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::failover::lineage::HistoryEntry;
 use crate::cluster::restore::target::{RestoreRequest, Target, TargetTimeline};
 use crate::{Group, Lsn, NodeName, Stamp};
-
-/// The lab learns of a switchover's promotion and of its timeline within this time.
-const SAME_EVENT_MS: u64 = 5_000;
 
 /// A timeline of the primary's history, from the point where a failover left it.
 #[derive(Clone, Debug)]
@@ -91,10 +87,8 @@ impl Group {
 
     /// After a switchover, the old primary has written nothing beyond the fork.
     fn is_after_switchover(&self, branch: &AbandonedBranch<'_>) -> bool {
-        let began = self.timelines[branch.successor.index].at;
-        let is_same_event = |at: Stamp| at.ms_since(began).max(began.ms_since(at)) <= SAME_EVENT_MS;
-        let mut switchovers = self.handovers.iter().filter(|h| h.kind == HandoverKind::Switchover);
-        switchovers.any(|h| h.promoted.is_some_and(is_same_event) && h.old.as_ref() == Some(&branch.entry.by))
+        let mut changes = self.primary_changes.iter();
+        changes.any(|change| change.history == Some(branch.successor.index) && self.is_lossless_switchover(change))
     }
 
     fn may_have_target(&self, branch: &AbandonedBranch<'_>, target: &Target, at: Option<Stamp>) -> bool {

@@ -73,9 +73,9 @@ pub struct Group {
     pub detector: Detector,
     /// Failovers and switchovers, oldest first.
     pub handovers: Vec<Handover>,
-    /// The last change of the primary since the cluster was built.
+    /// The changes of the primary since the cluster was built, oldest first.
     #[serde(default)]
-    pub primary_change: Option<PrimaryChange>,
+    pub primary_changes: Vec<PrimaryChange>,
     /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.
     pub late_standbys: BTreeMap<NodeName, NodeName>,
     /// The cluster's timelines, as far as the lab saw them begin.

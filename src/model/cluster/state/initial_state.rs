@@ -81,7 +81,7 @@ impl ModelMut<'_> {
         self.reported_waiting = 0;
         self.seen_promotion = None;
         self.handovers.clear();
-        self.primary_change = None;
+        self.primary_changes.clear();
         self.writer.unfinished_burst = None;
         self.late_standbys.clear();
         self.rule_before_promotion = None;

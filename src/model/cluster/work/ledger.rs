@@ -43,6 +43,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::work::acked_wal::AckedWal;
+use crate::cluster::work::timeline_writes::TimelineWrites;
 use crate::vocabulary::ranges::Ranges;
 use crate::vocabulary::text::joined;
 
@@ -130,7 +131,7 @@ pub fn ids_union(a: &WriteIds, b: &WriteIds) -> WriteIds {
     all
 }
 
-fn add_all(ids: &mut WriteIds, added: &WriteIds) {
+pub(crate) fn add_all(ids: &mut WriteIds, added: &WriteIds) {
     for (client, set) in added {
         ids.entry(*client).or_default().extend(set);
     }
@@ -144,7 +145,7 @@ fn map_ranges(ids: &WriteIds, map: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds
         .collect()
 }
 
-fn add_range(ids: &mut WriteIds, range: IdRange) {
+pub(crate) fn add_range(ids: &mut WriteIds, range: IdRange) {
     ids.entry(range.client).or_default().insert(range.first, range.last);
 }
 
@@ -197,6 +198,8 @@ pub struct Ledger {
     /// Where in the primary's WAL the latest acknowledged writes are.
     #[serde(default)]
     pub acked_wal: AckedWal,
+    #[serde(default)]
+    pub(crate) timeline_writes: TimelineWrites,
     counts: LedgerCounts,
 }
 

@@ -79,6 +79,18 @@ impl Verification {
             parts.push((LossSeverity::Missing, text));
         }
 
+        if let Some(writes) = self.lost_by_last_change {
+            let which = if writes == 0 {
+                "none".to_owned()
+            } else {
+                writes.to_string()
+            };
+            parts.push((
+                LossSeverity::Info,
+                format!("the last change of the primary lost {which} of them"),
+            ));
+        }
+
         if self.lost_warned > 0 {
             let were = singular_or_plural(self.lost_warned, "was", "were");
             parts.push((
@@ -137,7 +149,7 @@ impl Verification {
             return (LossSeverity::Lost, format!("{writes} {are} lost{scope}"));
         }
 
-        let elsewhere = match joined(&self.unread, " and ").as_str() {
+        let elsewhere = match joined(self.unread_that_may_have_them(), " and ").as_str() {
             "" => format!(", nor on any other node{scope}"),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
@@ -146,6 +158,13 @@ impl Verification {
             LossSeverity::Missing,
             format!("{writes} {are} not on {primary}{elsewhere}"),
         )
+    }
+
+    /// The nodes that couldn't be read, and whose history allows them to have lost writes.
+    pub fn unread_that_may_have_them(&self) -> impl Iterator<Item = &NodeName> {
+        self.unread
+            .iter()
+            .filter(|name| !self.unread_without_them.contains(name))
     }
 
     /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.

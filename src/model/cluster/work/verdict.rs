@@ -103,6 +103,12 @@ pub struct Verification {
     pub held: BTreeMap<NodeName, WriteIds>,
     /// Nodes that couldn't be read, and may have more.
     pub unread: Vec<NodeName>,
+    /// Those of them whose history rules out that they have any of the lost writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unread_without_them: Vec<NodeName>,
+    /// How many of `lost` the last change of the primary has lost, if an earlier change has lost others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_by_last_change: Option<u64>,
     /// Writes with unknown outcome that are there.
     pub unknown_present: u64,
     /// Writes with unknown outcome that aren't there.

@@ -26,6 +26,7 @@ pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 /// Adds answers to the ledger.
 pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
+    model.place_acks(answers);
     model.ledger.had_unflushed_commits |= model.writer.plan.level == CommitLevel::Off;
     for (writes, ack) in answers {
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));

@@ -2,6 +2,7 @@
 
 use crate::cluster::command::{Command, MemberCommand, RejoinMethod};
 use crate::cluster::failover::lineage::{Rejoined, RejoinedBy};
+use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::promotion;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
@@ -64,7 +65,7 @@ pub(super) fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
         Tone::Warn,
         text + &describe_loss_risk(Some(&why)),
     );
-    promotion::become_primary(model, &new, Some(why))
+    promotion::become_primary(model, &new, ChangeKind::Kept, Some(why))
 }
 
 /// Checks that this node may rejoin. Another rejoin is no obstacle: several nodes may rejoin the same primary at once.

@@ -184,7 +184,7 @@ impl<'a> Model<'a> {
                 CauseName::ArchiveModeOff,
                 "The primary has archive_mode = off, so its WAL never reached the archive.".to_owned(),
             ),
-            None if self.has_lost_writes_in_last_promotion() => (
+            None if self.primary_changes.iter().any(|change| self.has_lost_writes(change)) => (
                 CauseName::LostInFailover,
                 "A failover has lost writes, and a restore follows only one side of the fork. The result of `restore` \
                  in the journal says how to follow the other."

@@ -394,9 +394,13 @@ impl IncidentLog {
         {
             let at = promoted.span.from;
             let labels = || {
-                ["RPO 0: no acknowledged write is lost", "RPO 0: nothing lost", "RPO 0"]
-                    .map(str::to_owned)
-                    .to_vec()
+                let has_other_loss = self.losses.iter().any(|loss| loss.period.from >= incident.run_start);
+                let longest = if has_other_loss {
+                    "RPO 0: nothing was lost this time"
+                } else {
+                    "RPO 0: no acknowledged write is lost"
+                };
+                [longest, "RPO 0: nothing lost", "RPO 0"].map(str::to_owned).to_vec()
             };
             add(BracketKind::NoLoss, at, at, &labels);
         }
@@ -405,11 +409,14 @@ impl IncidentLog {
         all
     }
 
-    /// Whether `verify` has run since a promotion, and misses no write that was acknowledged before it.
+    /// Whether `verify` has run since a promotion, and misses no write that the promotion may have lost.
     fn is_verified_without_loss(&self, incident: &Incident, promoted_at: Stamp) -> bool {
         let is_verified = incident.verified_at.is_some_and(|verified| verified >= promoted_at);
-        let is_before_promotion = |loss: &Loss| (incident.run_start..=promoted_at).contains(&loss.period.from);
-        is_verified && !self.losses.iter().any(is_before_promotion)
+        let may_be_its_loss = |loss: &Loss| {
+            let is_before_promotion = (incident.run_start..=promoted_at).contains(&loss.period.from);
+            is_before_promotion && loss.lost_at.is_none_or(|at| at >= promoted_at)
+        };
+        is_verified && !self.losses.iter().any(may_be_its_loss)
     }
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::{Command, CommandFacts};
 use crate::cluster::failover::lineage::RejoinedBy;
+use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::network::links::DirectionFaults;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::patroni::Patroni;
@@ -238,7 +239,9 @@ impl Lane {
 
         // A primary that was only restarted had its timeline before the previous span.
         let previous_span = self.spans.iter().rev().nth(1);
-        let is_new = timeline.node == node.name && previous_span.is_some_and(|span| span.from <= timeline.at);
+        let began_here = timeline.node == node.name && previous_span.is_some_and(|span| span.from <= timeline.at);
+        let has_resumed = |change: &PrimaryChange| change.kind == ChangeKind::Resumed && change.history == node.history;
+        let is_new = began_here && !model.primary_changes.last().is_some_and(has_resumed);
 
         let Some(span) = self.spans.last_mut() else { return };
         let detail = match timeline.parent {

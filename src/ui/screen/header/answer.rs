@@ -157,7 +157,9 @@ fn issuer_of(command: &Command, entry: &JournalEntry, model: Model) -> Actor {
 
 fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: Model) -> bool {
     if *command == Command::VERIFY {
-        return matches!(situation, Situation::LostWrites(..));
+        let has_earlier_loss =
+            matches!(situation, Situation::FailedOver(failover, _) if failover.earlier_loss.is_some());
+        return has_earlier_loss || matches!(situation, Situation::LostWrites(..));
     }
     // A lesson's own shell commands and writes only prepare its next text.
     if command.shell_script().is_some() {

@@ -5,15 +5,14 @@ use replab_model::cluster::failover::handover::HandoverKind;
 use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
 use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::diagnosis::situation::{Loss, Situation, Trouble};
+use replab_model::diagnosis::situation::{Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::vocabulary::text::{joined, singular_or_plural};
+use replab_model::vocabulary::text::joined;
 use replab_model::{Fault, Model, Node, NodeName};
 
 use super::headline::describe_trouble;
-use super::{answer, measured_effect};
+use super::{answer, lost_writes, measured_effect};
 use crate::panels::commits;
 use crate::panels::lesson::text::without_answer;
 use crate::text::metrics;
@@ -30,7 +29,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
         return vec![countdown];
     }
     if let Some(script) = &model.shared.script {
-        return Vec::from_iter(sentence_in_lesson(situation, script, model));
+        return sentences_in_lesson(situation, script, model);
     }
 
     let is_serving = matches!(situation, Situation::Ok | Situation::Fault(_));
@@ -44,8 +43,9 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
         Situation::NoPrimary(_) => explain_finding(situation, model).or_else(|| describe_way_out(model)),
         Situation::Blocked { .. } => commits::describe_outlook(model, false).map(with_full_stop),
         Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
-        Situation::LostWrites(_, loss) => describe_lost_writes(model, *loss),
-        Situation::FailedOver(..) => describe_unlogged_tables(model)
+        Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
+        Situation::FailedOver(failover, _) => describe_unlogged_tables(model)
+            .or_else(|| lost_writes::describe_earlier_loss(failover))
             .or_else(|| describe_other_troubles(model))
             .or_else(|| describe_commit_wait(model)),
         Situation::Fault(troubles) if matches!(troubles[..], [Trouble::Finding(_), ..]) => {
@@ -60,14 +60,15 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
 }
 
 /// A lesson explains what will happen and what to do, or asks about it. So this only adds what was observed.
-fn sentence_in_lesson(situation: &Situation, script: &Script, model: Model) -> Option<String> {
+fn sentences_in_lesson(situation: &Situation, script: &Script, model: Model) -> Vec<String> {
     let explanation = match situation {
         _ if script.withholds_diagnosis() => None,
-        Situation::LostWrites(_, loss) => describe_lost_writes(model, *loss),
+        Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
+        Situation::FailedOver(failover, _) => lost_writes::describe_earlier_loss(failover),
         Situation::NoPrimary(_) | Situation::Fault(_) => explain_finding(situation, model),
         _ => None,
     };
-    explanation.or_else(|| describe_timeout(model))
+    Vec::from_iter(explanation.or_else(|| describe_timeout(model)))
 }
 
 /// The election that is waiting, or the countdown of automatic failover.
@@ -145,26 +146,6 @@ fn describe_way_out(model: Model) -> Option<String> {
         }
         Some(Takeover::By { node, .. }) => format!("Nobody can write. A failover would promote {node}."),
     })
-}
-
-fn describe_lost_writes(model: Model, loss: Loss) -> Option<String> {
-    let verification = match loss {
-        Loss::Counted(_) => model.current_verification()?,
-        Loss::Estimated(LossEstimate::Wal(_)) => return Some("The lab can't count your own commits.".to_owned()),
-        Loss::Estimated(_) => return Some("This is an estimate, until the writes are counted.".to_owned()),
-    };
-
-    let stranded = metrics::format_count(verification.stranded);
-    let are = singular_or_plural(verification.stranded, "is", "are");
-    let holders = joined(verification.held.keys(), " and ");
-    let unread = joined(&verification.unread, " and ");
-    let whereabouts = match (holders.is_empty(), unread.is_empty()) {
-        (true, true) => String::new(),
-        (true, false) => format!("{unread} may still have them. "),
-        (false, true) => format!("{stranded} of them {are} still on {holders}. "),
-        (false, false) => format!("{stranded} {are} still on {holders}, and {unread} may have more. "),
-    };
-    Some(format!("{whereabouts}{}.", verification.describe_guarantee()))
 }
 
 fn describe_unlogged_tables(model: Model) -> Option<String> {

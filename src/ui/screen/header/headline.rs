@@ -198,7 +198,12 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
     let verb = if failover.is_switchover { "SWITCHED" } else { "FAILED" };
     let label = format!("{glyph} {verb} OVER to {}", failover.primary);
     let outage = failover.outage_us.map(metrics::format_micros);
-    let loss_forms = describe_loss(loss);
+    let mut loss_forms = describe_loss(loss);
+    if failover.earlier_loss.is_some()
+        && let Some(forms) = &mut loss_forms
+    {
+        *forms = describe_loss_this_time(loss, forms);
+    }
 
     let texts = match (&outage, &loss_forms) {
         (Some(time), Some([long, short])) => vec![
@@ -219,6 +224,18 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
     Headline::new(&label, texts, brief)
 }
 
+/// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_loss`].
+fn describe_loss_this_time(loss: Loss, forms: &[String; 2]) -> [String; 2] {
+    match loss {
+        Loss::Counted(0) => [
+            "nothing was lost this time".to_owned(),
+            "none lost this time".to_owned(),
+        ],
+        Loss::CountedWithEarlier(_) | Loss::Estimated(LossEstimate::AtLeast(_) | LossEstimate::Wal(_)) => forms.clone(),
+        Loss::Counted(_) | Loss::Estimated(_) => forms.each_ref().map(|text| format!("{text} this time")),
+    }
+}
+
 /// A long and a short form; None if nothing is known.
 fn describe_loss(loss: Loss) -> Option<[String; 2]> {
     let with_count = |prefix: &str, writes: u64| {
@@ -233,6 +250,10 @@ fn describe_loss(loss: Loss) -> Option<[String; 2]> {
         Loss::Counted(0) => forms("the clients lost no write", "no write lost"),
         Loss::Estimated(LossEstimate::Nothing) => forms("nothing was lost", "nothing lost"),
         Loss::Counted(writes) => with_count("", writes),
+        Loss::CountedWithEarlier(writes) => {
+            let [long, short] = with_count("", writes);
+            [format!("{long}, now or earlier"), format!("{short}, now or earlier")]
+        }
         Loss::Estimated(LossEstimate::NothingIfSynchronous) => {
             forms("no synchronous commit was lost", "no sync commit lost")
         }

@@ -3,7 +3,7 @@
 use super::{SeenPromotion, is_being_changed, is_settled};
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::handover::Timeline;
-use crate::cluster::failover::promotion;
+use crate::cluster::failover::{primary_change, promotion};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::recovery::RecoveryTarget;
 use crate::cluster::nodes::sample::{Role, Sample};
@@ -100,6 +100,7 @@ fn branch_history(model: &mut ModelMut, name: &NodeName, fork: Option<Lsn>, is_c
     let index = model.timelines.len();
     model.timelines.push(branch);
     model.set_history(name, Some(index));
+    primary_change::follow_timeline(model, name);
 }
 
 /// Moves a standby on to its upstream's history where that has branched off without a new timeline number, once it has

@@ -43,8 +43,10 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     let area = row.server;
     let model = tree.model;
     let is_selected = tree.is_selected(row.branch, view);
-    let lost = verified_lost_writes(row.node, model);
-    let has_lost_writes = lost > 0 || (bytes_beyond_fork(row) > 0 && model.has_lost_writes_in_last_promotion());
+    let stranded = stranded_writes(row.node, model);
+    let change = model.change_that_abandoned(row.node);
+    let is_lossy = change.is_some_and(|change| model.has_lost_writes(change));
+    let has_lost_writes = stranded.is_some() || (bytes_beyond_fork(row) > 0 && is_lossy);
     let alarm = if has_lost_writes && !row.node.is_restored {
         Some(theme.bad)
     } else {
@@ -70,7 +72,7 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     if let Some(extent) = row.extent {
         let emphasis = Emphasis {
             is_held_back: row.is_awaited || (row.status.is_some() && is_stopped(row)),
-            has_lost_writes: lost > 0,
+            has_lost_writes: stranded.is_some(),
         };
         let shape = BarShape::of(extent, &common.scale, bar_area.width, emphasis);
         let target = common
@@ -93,8 +95,9 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
         draw_position(buf, row, tree, theme);
     }
 
-    let (note, style) = note(row, tree, lost, theme);
-    let note = fit_note(&note, note_area.width.saturating_sub(2).into());
+    let max_width = note_area.width.saturating_sub(2).into();
+    let (note, style) = note(row, tree, stranded, max_width, theme);
+    let note = fit_note(&note, max_width);
     if !note.is_empty() {
         let style = style.or(alarm).unwrap_or(theme.dim);
         widgets::draw_right_aligned(buf, note_area, Line::from(span!(style.not_bold(); " {note} ")));
@@ -249,17 +252,38 @@ fn lease_spans(node: &Node, model: Model, theme: &Theme) -> Vec<Span<'static>> {
     ]
 }
 
-/// How many acknowledged writes the last `verify` has found on this server and not on the primary. An old primary that
-/// couldn't be read is the one that acknowledged the missing writes.
-fn verified_lost_writes(node: &Node, model: Model) -> u64 {
-    let Some(verification) = model.current_verification() else {
-        return 0;
-    };
-    match verification.held.get(&node.name) {
-        Some(writes) => ledger::count(writes),
-        None if node.is_primary() && verification.unread == [node.name.clone()] => verification.lost,
-        None => 0,
+/// Acknowledged writes that the primary lacks, and that another server has.
+#[derive(Clone, Copy)]
+struct Stranded {
+    writes: u64,
+    /// Whether `verify` has found them there. Otherwise the server acknowledged them, but couldn't be read.
+    is_found: bool,
+}
+
+impl Stranded {
+    /// The longest form first.
+    fn forms(self) -> [String; 3] {
+        let has = if self.is_found { "has" } else { "may have" };
+        let writes = self.writes;
+        [
+            format!("{has} {}", count_with_noun(writes, "lost write")),
+            format!("{has} the {writes} lost"),
+            format!("{has} {writes}"),
+        ]
     }
+}
+
+fn stranded_writes(node: &Node, model: Model) -> Option<Stranded> {
+    let verification = model.current_verification()?;
+    let (writes, is_found) = match verification.held.get(&node.name) {
+        Some(held) => (held, true),
+        None if node.is_primary() && verification.unread.contains(&node.name) => {
+            (&model.change_that_abandoned(node)?.counted.as_ref()?.writes, false)
+        }
+        None => return None,
+    };
+    let writes = ledger::count(writes);
+    (writes > 0).then_some(Stranded { writes, is_found })
 }
 
 fn look(row: &Row, alarm: Option<Style>, theme: &Theme) -> BarLook {
@@ -323,15 +347,26 @@ fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, comm
 }
 
 /// What the end of the bar means, and its style unless that is the server's.
-fn note(row: &Row, tree: &NodeTree, lost: u64, theme: &Theme) -> (String, Option<Style>) {
+fn note(
+    row: &Row,
+    tree: &NodeTree,
+    stranded: Option<Stranded>,
+    max_width: usize,
+    theme: &Theme,
+) -> (String, Option<Style>) {
     let model = tree.model;
     let node = row.node;
     if node.phase.is_some() || node.is_restored || row.extent.is_none() {
         let card = NodeCard::of(tree, row.branch, theme);
         return (card.note, card.warning);
     }
-    if lost > 0 && row.extent.is_some_and(|extent| extent.fork.is_some()) {
-        return (format!("{} lost", count_with_noun(lost, "write")), None);
+    if let Some(stranded) = stranded
+        && row.extent.is_some_and(|extent| extent.fork.is_some())
+    {
+        return (
+            prose::first_fitting(stranded.forms(), max_width).unwrap_or_default(),
+            None,
+        );
     }
     if let bytes @ 1.. = bytes_beyond_fork(row) {
         return (format!("{} diverged", metrics::format_bytes(bytes)), None);
