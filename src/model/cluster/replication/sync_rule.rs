@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+mod grammar;
 mod words;
 
 pub use words::{CandidateState, RuleContext, SyncCandidate, explain};
@@ -99,21 +100,13 @@ impl SyncRule {
     /// Reads a value of `synchronous_standby_names`: `FIRST n (…)`, `ANY n (…)`, `n (…)` or a bare list. None if the lab
     /// doesn't understand it. To PostgreSQL, `off` is just a standby's name.
     pub fn from_setting(text: &str) -> Option<Self> {
-        let text = text.trim();
-        if text.is_empty() {
-            return Some(Self::Off);
-        }
-        let Some((head, rest)) = text.split_once('(') else {
-            return Some(Self::First(1, parse_name_list(text)?));
-        };
+        grammar::parse(text)
+    }
 
-        let list = parse_name_list(rest.strip_suffix(')')?)?;
-        let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k));
-        match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
-            ["first", k] | [k] => Some(Self::First(count(k)?, list)),
-            ["any", k] => Some(Self::Any(count(k)?, list)),
-            _ => None,
-        }
+    /// Whether `sync` may set it. PostgreSQL accepts more, but such a rule can't be met.
+    fn is_sensible(&self) -> bool {
+        let is_sensible = |name: &String| (1..=63).contains(&name.len()) && !name.chars().any(char::is_control);
+        self.required_confirmations() <= 1000 && self.names().iter().all(is_sensible)
     }
 }
 
@@ -150,27 +143,10 @@ impl FromStr for SyncRule {
         if ["off", "none"].contains(&text.trim().to_ascii_lowercase().as_str()) {
             return Ok(Self::Off);
         }
-        Self::from_setting(text).ok_or_else(|| SyncRuleError(text.chars().take(80).collect()))
+        Self::from_setting(text)
+            .filter(Self::is_sensible)
+            .ok_or_else(|| SyncRuleError(text.chars().take(80).collect()))
     }
-}
-
-/// Splits a list at commas, also within double quotes. None if a name is empty or malformed.
-fn parse_name_list(text: &str) -> Option<Vec<String>> {
-    let mut list = Vec::new();
-    for part in text.split(',') {
-        let part = part.trim();
-        let name = match part.strip_prefix('"') {
-            Some(rest) => rest.strip_suffix('"')?.replace("\"\"", "\""),
-            None if part.chars().all(|c| c.is_alphanumeric() || "_*".contains(c)) => part.to_owned(),
-            None => return None,
-        };
-        if name.is_empty() || name.chars().any(char::is_control) || name.len() > 63 {
-            return None;
-        }
-
-        list.push(name);
-    }
-    Some(list)
 }
 
 #[cfg(test)]
@@ -198,6 +174,15 @@ mod tests {
             ("FIRST 1 (s1,s2)", SyncRule::First(1, list(&["s1", "s2"]))),
             ("any 2 (\"a-b\", s2, s3)", SyncRule::Any(2, list(&["a-b", "s2", "s3"]))),
             ("*", SyncRule::First(1, list(&["*"]))),
+            ("dr$1", SyncRule::First(1, list(&["dr$1"]))),
+            ("\"a,b\"", SyncRule::First(1, list(&["a,b"]))),
+            ("\"x(1)\", s2", SyncRule::First(1, list(&["x(1)", "s2"]))),
+            (
+                "ANY 1(\"x(1)\",\"a\"\"b\", 7)",
+                SyncRule::Any(1, list(&["x(1)", "a\"b", "7"])),
+            ),
+            ("\"first 1 (s1)\"", SyncRule::First(1, list(&["first 1 (s1)"]))),
+            ("first\t1\n(süd–1)", SyncRule::First(1, list(&["süd–1"]))),
         ] {
             assert_eq!(text.parse::<SyncRule>(), Ok(rule.clone()), "{text}");
             assert_eq!(rule.to_setting_value().parse::<SyncRule>(), Ok(rule.clone()), "{text}");
@@ -212,6 +197,12 @@ mod tests {
             "some 1 (s1)",
             "s1; drop",
             "any x (s1)",
+            "\"s1",
+            "s1,",
+            "s1 s2",
+            "\"\"",
+            "any 1 (s1) s2",
+            "any 1001 (s1)",
         ] {
             assert!(text.parse::<SyncRule>().is_err(), "{text}");
         }
