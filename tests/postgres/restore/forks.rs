@@ -92,6 +92,12 @@ async fn assert_lab_leads_to(harness: &mut Harness, branch: &Branch) {
         let advice = news.split('`').find(is_advice);
         let advice = advice.unwrap_or_else(|| panic!("no command for {target}: {news}"));
 
+        // No later WAL of the primary can lead to a restore point on the other branch.
+        assert!(
+            !target.starts_with("to lost") || !news.contains("`archive switch`"),
+            "{news}"
+        );
+
         harness.command(advice).await;
         let copy = advice.split(' ').nth(1).unwrap();
         assert_eq!(harness.psql(copy, ROWS).await, *rows, "{advice}");

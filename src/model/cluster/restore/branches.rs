@@ -85,6 +85,14 @@ impl Group {
         sentences
     }
 
+    /// Whether the target is a restore point that is known to be on an abandoned branch, so that no further WAL of the
+    /// primary can lead to it. A time or a position is reached on any branch that gets far enough.
+    pub(crate) fn is_target_only_on_abandoned_branch(&self, request: &RestoreRequest, at: Option<Stamp>) -> bool {
+        let is_known_point =
+            matches!(&request.target, Target::Point(name) if self.recovery.point(name.as_str()).is_some());
+        is_known_point && !self.describe_abandoned_branches(request, at).is_empty()
+    }
+
     /// After a switchover, the old primary has written nothing beyond the fork.
     fn is_after_switchover(&self, branch: &AbandonedBranch<'_>) -> bool {
         let mut changes = self.primary_changes.iter();

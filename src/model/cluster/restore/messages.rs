@@ -289,7 +289,11 @@ fn describe_unreached_target(
     lsn: Option<Lsn>,
 ) -> String {
     let timeline = timeline.or_else(|| Some(model.recovery.backups.last()?.contents.timeline));
-    let cause = timeline.and_then(|id| explain_timeline(model, id).or_else(|| explain_end_of_wal(model, id, lsn?)));
+    let at = model.time_of_target(&request.target, model.shared.now);
+    let is_out_of_reach = model.is_target_only_on_abandoned_branch(request, at);
+    let cause = timeline
+        .filter(|_| !is_out_of_reach)
+        .and_then(|id| explain_timeline(model, id).or_else(|| explain_end_of_wal(model, id, lsn?)));
 
     let hint = match &request.target {
         Target::Point(name) if model.recovery.point(name.as_str()).is_none() => {
@@ -309,7 +313,6 @@ fn describe_unreached_target(
     };
 
     let end = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
-    let at = model.time_of_target(&request.target, model.shared.now);
     let mut causes = model.describe_abandoned_branches(request, at);
     causes.extend(cause);
     let cause = joined(causes.iter().map(|cause| format!(". {cause}")), "");
