@@ -8,15 +8,13 @@ use replab_model::cluster::messages::OpOutput;
 use replab_model::cluster::nodes::sample::Sample;
 use replab_model::vocabulary::terms::Stream;
 use replab_pg::conf::{self, Setting};
-use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::control::Control;
 use replab_pg::sql;
-use replab_pg::sql::files::FILES;
+use replab_pg::sql::files::SHOW_FILES;
 use replab_runtime::{NodeFile, NodePath};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compare::cleanup;
-use crate::lab::consoles::to_sql_result;
 use crate::polling::{POLL_INTERVAL, RELOAD_TIMEOUT, change_until_confirmed, poll_until_accepted, sample_until};
 use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
@@ -288,13 +286,9 @@ pub async fn append_config_line(op: &Operation, node: &NodeName, file: &str, lin
 
 /// What a server's configuration files set, apart from defaults.
 pub async fn read_config_file_settings(op: &Operation, node: &NodeName) -> ActionResult {
-    op.steps.record_sql(node, FILES);
-    let answer = op
-        .lab
-        .control_connection(node)?
-        .run_sql_text(Privileges::Owner, FILES, QueryLimits::default())
-        .await?;
-    Ok(OpOutput::Files(to_sql_result(answer)))
+    op.steps.record_sql(node, SHOW_FILES);
+    let control = op.lab.control_connection(node)?.with_long_timeout();
+    Ok(OpOutput::Files(control.list_files().await?))
 }
 
 pub async fn set_wal_replay_paused(op: &Operation, node: &NodeName, pause: bool) -> ActionResult {

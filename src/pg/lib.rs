@@ -5,6 +5,7 @@ pub mod archive;
 pub mod audit;
 pub mod classify;
 pub mod conf;
+mod config_files;
 mod connect;
 pub mod conninfo;
 pub mod console;

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use replab_model::cluster::nodes::inspection::{UnappliedEdit, UnappliedReason};
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::{escape_control_chars, lock_ignoring_poison};
-use tokio_postgres::Row;
 
+use crate::config_files::listing::{self, describe_removal, describe_state};
+use crate::config_files::{Assignment, Facts, State, file_name};
 use crate::control::session::ControlSession;
 use crate::control::{Control, ControlError};
 use crate::sql::files;
 
 const MAX_EDITS: usize = 3;
-
-/// A setting's name and its value.
-type Assignment = (Option<String>, Option<String>);
 
 /// What the lab has seen of a server's files.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +20,9 @@ pub(super) struct FileHistory {
     /// It changes when the data directory is replaced or rewound, which brings another server's files.
     directory_stamp: String,
     fingerprint: String,
+    facts: Facts,
+    /// What the server has read at its last reload.
+    read: BTreeSet<Assignment>,
     /// The lines that the files had at first, or that were in force at some time. If a later change overrides one of
     /// these, nobody is waiting for it to take effect.
     settled: BTreeSet<Assignment>,
@@ -35,72 +37,103 @@ impl Control {
     ///
     /// If a query fails.
     pub async fn unapplied_edits(&self) -> Result<Vec<UnappliedEdit>, ControlError> {
+        self.with_files(false, |history| history.edits.clone()).await
+    }
+
+    /// The lines of the files that differ from PostgreSQL's defaults or aren't in force; see [`listing::list`].
+    ///
+    /// # Errors
+    ///
+    /// If a query fails.
+    pub async fn list_files(&self) -> Result<SqlResult, ControlError> {
+        self.with_files(true, |history| listing::list(&history.facts, &history.read))
+            .await
+    }
+
+    /// Reads the facts again if the fingerprint has changed, or if they `must_be_fresh`.
+    async fn with_files<T>(&self, must_be_fresh: bool, pick: fn(&FileHistory) -> T) -> Result<T, ControlError> {
         self.with_shared_session(async |session| {
             let statement = session.statement(files::FINGERPRINT).await?;
             let row = session.client.query_one(&statement, &[]).await?;
             let directory_stamp: String = row.try_get("directory_stamp")?;
             let fingerprint: String = row.try_get("fingerprint")?;
 
-            let earlier = lock_ignoring_poison(&self.shared.files).clone();
-            let history = match earlier.filter(|history| history.directory_stamp == directory_stamp) {
-                Some(history) if history.fingerprint == fingerprint => history,
-                earlier => compare_files(session, directory_stamp, fingerprint, earlier).await?,
-            };
+            if let Some(history) = &*lock_ignoring_poison(&self.shared.files)
+                && history.directory_stamp == directory_stamp
+                && history.fingerprint == fingerprint
+                && !must_be_fresh
+            {
+                return Ok(pick(history));
+            }
 
-            let edits = history.edits.clone();
-            *lock_ignoring_poison(&self.shared.files) = Some(history);
-            Ok(edits)
+            let facts = read_facts(session).await?;
+            let mut known = lock_ignoring_poison(&self.shared.files);
+            let earlier = known
+                .take()
+                .filter(|history| history.directory_stamp == directory_stamp);
+            Ok(pick(known.insert(FileHistory {
+                directory_stamp,
+                fingerprint,
+                ..FileHistory::after(earlier, facts)
+            })))
         })
         .await
     }
 }
 
-async fn compare_files(
-    session: &ControlSession,
-    directory_stamp: String,
-    fingerprint: String,
-    earlier: Option<FileHistory>,
-) -> Result<FileHistory, ControlError> {
-    let is_first_reading = earlier.is_none();
-    let mut settled = earlier.map(|history| history.settled).unwrap_or_default();
-    let mut edits = Vec::new();
-
-    let statement = session.statement(files::COMPARED_LINES).await?;
-    for row in session.client.query(&statement, &[]).await? {
-        let assignment = (row.try_get("name")?, row.try_get("value")?);
-        let state: &str = row.try_get("state")?;
-        let is_expected: bool = row.try_get("is_expected")?;
-        if is_first_reading || is_expected || state == "in force" {
-            settled.insert(assignment.clone());
-        }
-
-        match state {
-            "not reloaded" => edits.push(edit_in(&row, UnappliedReason::NotReloaded)?),
-            "overridden" if !settled.contains(&assignment) => edits.push(edit_in(&row, UnappliedReason::Overridden)?),
-            _ => {}
-        }
-    }
-
-    edits.truncate(MAX_EDITS);
-    Ok(FileHistory {
-        directory_stamp,
-        fingerprint,
-        settled,
-        edits,
-    })
+async fn read_facts(session: &ControlSession) -> Result<Facts, ControlError> {
+    let statement = session.statement(files::FACTS).await?;
+    let text: String = session.client.query_one(&statement, &[]).await?.try_get(0)?;
+    // The error might quote a value, and so a password.
+    serde_json::from_str(&text).map_err(|_| ControlError::Malformed("malformed list of settings".to_owned()))
 }
 
-/// The value is left out, because it may contain a password.
-fn edit_in(row: &Row, reason: UnappliedReason) -> Result<UnappliedEdit, ControlError> {
-    let file: &str = row.try_get("file")?;
-    let name: &str = row.try_get("name")?;
-    let remark: &str = row.try_get("remark")?;
-    let position = match row.try_get::<_, Option<i32>>("line")? {
-        Some(line) => format!("line {line} of {file}"),
-        None => file.to_owned(),
-    };
-    Ok(UnappliedEdit {
-        reason,
-        description: escape_control_chars(&format!("{position}, {name}: {remark}")),
-    })
+impl FileHistory {
+    fn after(earlier: Option<Self>, facts: Facts) -> Self {
+        let is_first_reading = earlier.is_none();
+        let mut history = earlier.unwrap_or_default();
+        if is_first_reading || history.facts.loaded_at_us != facts.loaded_at_us {
+            history.read = facts.assignments_read(&history.read);
+        }
+
+        history.edits.clear();
+        for (index, line) in facts.lines.iter().enumerate() {
+            let Some(assignment) = line.assignment() else { continue };
+            let state = facts.state_of(index, &history.read);
+            if is_first_reading || facts.is_written_by_a_program(index) || state == State::InForce {
+                history.settled.insert(assignment.clone());
+            }
+
+            let reason = match state {
+                State::NotReloaded => UnappliedReason::NotReloaded,
+                State::Overridden(_) if !history.settled.contains(&assignment) => UnappliedReason::Overridden,
+                _ => continue,
+            };
+            let position = format!("line {} of {}", line.number.unwrap_or_default(), line.file());
+            let remark = describe_state(&state, facts.setting_of(line));
+            history.add_edit(reason, &format!("{position}, {}: {remark}", assignment.0));
+        }
+
+        for (setting, _) in facts
+            .removed_settings()
+            .filter(|(_, state)| *state == State::NotReloaded)
+        {
+            let file = file_name(setting.sourcefile.as_deref().unwrap_or_default());
+            let text = format!("{file}, {}: {}", setting.name, describe_removal(setting));
+            history.add_edit(UnappliedReason::NotReloaded, &text);
+        }
+        if facts.is_hba_not_reloaded() {
+            let text = format!("pg_hba.conf, the whole file: {}", listing::HBA_HAS_CHANGED);
+            history.add_edit(UnappliedReason::NotReloaded, &text);
+        }
+        Self { facts, ..history }
+    }
+
+    /// The description leaves out the value, because that may contain a password.
+    fn add_edit(&mut self, reason: UnappliedReason, description: &str) {
+        if self.edits.len() < MAX_EDITS {
+            let description = escape_control_chars(description);
+            self.edits.push(UnappliedEdit { reason, description });
+        }
+    }
 }

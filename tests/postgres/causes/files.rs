@@ -14,6 +14,8 @@ everywhere! { WriterPlan::default();
     edit_that_a_command_of_the_lab_overrides_later_is_no_warning;
     included_files_count_too;
     overridden_edit_is_a_warning_also_after_a_restart;
+    no_reloaded_setting_gets_a_warning [in_docker_18: Extended];
+    edit_in_an_old_file_or_in_octal_is_found;
 }
 
 /// The remark on the line of p's files that begins like this; None if `files` leaves the line out.
@@ -141,5 +143,70 @@ async fn overridden_edit_is_a_warning_also_after_a_restart(mut harness: Harness)
     }
     let diagnosis = until_cause(&mut harness, "s1", "not-reloaded").await;
     assert_eq!(diagnosis.evidence.len(), 1, "{diagnosis:?}");
+    harness.close().await;
+}
+
+/// Spellings that the server rewrites or adjusts, and settings that a reload doesn't apply to open sessions.
+const REWRITTEN_VALUES: &str = "\
+    ('wal_compression', 'on'), ('datestyle', 'sql'), ('log_min_messages', 'debug'), ('client_min_messages', 'info'), \
+    ('log_connections', 'yes'), ('log_disconnections', 'true'), ('search_path', 'public,  replab'), \
+    ('timezone', 'europe/berlin'), ('log_timezone', 'utc'), ('client_encoding', 'unicode'), ('log_file_mode', '0640'), \
+    ('log_directory', './log//'), ('default_text_search_config', 'english'), ('autovacuum_work_mem', '1'), \
+    ('backslash_quote', 'yes'), ('constraint_exclusion', '1'), ('random_page_cost', '1.23456789'), \
+    ('work_mem', '0.01GB'), ('temp_buffers', '1025kB'), ('checkpoint_timeout', '300400ms'), ('myapp.flag', 'On')";
+
+/// The statements that set every other reloadable setting to its own value, in another spelling. A text is left out,
+/// because it has no other spelling, and so is a setting that has no default, or that the lab's session sets itself.
+const RESPELT_VALUES: &str = "\
+    SELECT name, CASE \
+        WHEN vartype IN ('bool', 'enum') AND reset_val IN ('on', 'off') THEN (reset_val = 'on')::text \
+        WHEN vartype = 'enum' THEN upper(reset_val) \
+        WHEN vartype = 'real' THEN reset_val || 'e0' \
+        WHEN reset_val::bigint > 0 THEN '0x' || to_hex(reset_val::bigint) ELSE reset_val END \
+    FROM pg_settings WHERE context NOT IN ('postmaster', 'internal') AND vartype <> 'string' AND source <> 'override'";
+
+async fn no_reloaded_setting_gets_a_warning(mut harness: Harness) {
+    let mut count = 0;
+    for values in [RESPELT_VALUES.to_owned(), format!("VALUES {REWRITTEN_VALUES}")] {
+        let query = format!("SELECT format('%s = %L', name, value) FROM ({values}) v (name, value)");
+        let lines = harness.psql("p", &query).await;
+        count += lines.lines().count();
+
+        // As with ALTER SYSTEM, the file is written in the second of the reload.
+        let script = format!("cat >> $PGDATA/postgresql.auto.conf <<'END'\n{lines}\nEND\npg_ctl reload");
+        harness.try_shell("s1", &script).await.unwrap();
+        assert_no_warning_about_files(&mut harness, "s1").await;
+    }
+    assert!(count > 200, "{count}");
+
+    // An edit of another line makes the whole file newer than the reload.
+    harness
+        .command("shell s1 echo '# a comment' >> $PGDATA/postgresql.auto.conf")
+        .await;
+    harness.command("set wal_compression on on p").await;
+    assert_no_warning_about_files(&mut harness, "s1").await;
+    assert_eq!(findings(&harness.session.lab, "p"), []);
+    harness.close().await;
+}
+
+/// A true warning about s2 takes at least as long as a false one about this node would.
+async fn assert_no_warning_about_files(harness: &mut Harness, node: &str) {
+    let edit = "shell s2 echo \"log_min_duration_statement = 1$(date +%N | cut -c1-6)\" >> $PGDATA/postgresql.conf";
+    harness.command(edit).await;
+    until_cause(harness, "s2", "not-reloaded").await;
+    harness.command("shell s2 pg_ctl reload").await;
+    let has_none = |lab: &Lab| findings(lab, "s2").is_empty().then_some(());
+    harness.until_lab("no finding", has_none).await;
+    assert_eq!(findings(&harness.session.lab, node), []);
+}
+
+async fn edit_in_an_old_file_or_in_octal_is_found(mut harness: Harness) {
+    let write = "shell p mkdir $PGDATA/conf.d; echo 'work_mem = 6MB' > $PGDATA/conf.d/own.conf; touch -d yesterday $PGDATA/conf.d/*";
+    harness.command(write).await;
+    harness.command("files p").await;
+    append(&mut harness, "include_dir 'conf.d'").await;
+    append(&mut harness, "log_file_mode = 0640").await;
+    let diagnosis = until_cause(&mut harness, "p", "not-reloaded").await;
+    assert_eq!(diagnosis.evidence.len(), 2, "{diagnosis:?}");
     harness.close().await;
 }
