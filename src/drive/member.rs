@@ -205,6 +205,7 @@ async fn register_node(
     passwords: Vec<Secret>,
 ) -> Result<Control> {
     let control = Control::new(lab.runtime.control_address(node).await?, passwords);
+    control.set_application_login(lab.application_login(node).await);
     let handle = NodeHandle {
         control: control.clone(),
         sampler_token: lab.shutdown.child_token(),

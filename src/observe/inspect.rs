@@ -1,6 +1,6 @@
 //! Inspects a node every few seconds. This is a task of its own, so that a slow publisher delays no sample.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,17 +23,26 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The control connections of all sampled nodes, through which a subscriber's publisher is asked. Clones share them.
+/// What the inspectors of all nodes share. Clones share it too.
 #[derive(Clone, Debug, Default)]
-pub struct Controls(Arc<Mutex<BTreeMap<NodeName, Control>>>);
+pub struct Controls {
+    /// The control connections of all sampled nodes, through which a subscriber's publisher is asked.
+    connections: Arc<Mutex<BTreeMap<NodeName, Control>>>,
+    watched_tables: Arc<Mutex<BTreeSet<String>>>,
+}
 
 impl Controls {
     pub(crate) fn insert(&self, node: NodeName, control: Control) {
-        lock_ignoring_poison(&self.0).insert(node, control);
+        lock_ignoring_poison(&self.connections).insert(node, control);
     }
 
     fn get(&self, node: &NodeName) -> Option<Control> {
-        lock_ignoring_poison(&self.0).get(node).cloned()
+        lock_ignoring_poison(&self.connections).get(node).cloned()
+    }
+
+    /// Makes inspections report it when a server doesn't have one of these tables. They need their full names.
+    pub fn watch_tables(&self, tables: impl IntoIterator<Item = String>) {
+        lock_ignoring_poison(&self.watched_tables).extend(tables);
     }
 }
 
@@ -162,6 +171,10 @@ impl Inspector {
         let (mut inspection, lock_wait) = answer_of(self.control.inspect()).await?;
         if has_large_logical_slot {
             inspection.oldest_writer = answer_of(self.control.oldest_writer()).await?;
+        }
+        let watched = Vec::from_iter(lock_ignoring_poison(&self.controls.watched_tables).clone());
+        if !watched.is_empty() {
+            inspection.dropped_tables = answer_of(self.control.missing_tables(&watched)).await?;
         }
         for subscription in subscriptions {
             let progress = self.inspect_subscription(subscription, &inspection.waits).await;

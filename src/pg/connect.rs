@@ -4,9 +4,11 @@ use std::future::poll_fn;
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::path::Path;
 
 use futures_util::future::BoxFuture;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::broadcast;
 use tokio_postgres::error::DbError;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
@@ -48,9 +50,20 @@ impl PgConnection {
         Box::pin(Self::connect(address, login, database, application))
     }
 
+    /// Like [`Self::open`], through a Unix socket.
+    pub(super) async fn open_socket(
+        socket: &Path,
+        login: (&str, &Secret),
+        database: &str,
+        application: &str,
+    ) -> Result<Self, ConnectError> {
+        let stream = UnixStream::connect(socket).await.map_err(ConnectError::Unreachable)?;
+        Self::log_in(stream, login, database, application).await
+    }
+
     async fn connect(
         address: SocketAddr,
-        (user, password): (&str, &Secret),
+        login: (&str, &Secret),
         database: &str,
         application: &str,
     ) -> Result<Self, ConnectError> {
@@ -59,7 +72,15 @@ impl PgConnection {
         stream
             .set_nodelay(true)
             .map_err(|_| ConnectError::Unreachable(ErrorKind::ConnectionReset.into()))?;
+        Self::log_in(stream, login, database, application).await
+    }
 
+    async fn log_in(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        (user, password): (&str, &Secret),
+        database: &str,
+        application: &str,
+    ) -> Result<Self, ConnectError> {
         let mut config = Config::new();
         config
             .user(user)

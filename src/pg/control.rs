@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 pub use error::{ControlError, ServerError};
 pub use inspection::SubscriptionReading;
-pub use login_probe::LoginFailure;
+pub use login_probe::{ApplicationLogin, LoginFailure};
 pub use record::sanitized_statement;
 use replab_model::lock_ignoring_poison;
 use session::ControlSession;
@@ -76,6 +76,7 @@ struct ConnectParams {
     passwords: Vec<Secret>,
     /// Whether the server had no database `lab` when it was last asked.
     lacks_lab_database: bool,
+    application: Option<ApplicationLogin>,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +113,7 @@ impl Control {
             address,
             passwords,
             lacks_lab_database: false,
+            application: None,
         });
         Self {
             shared: Arc::new(ControlInner {

@@ -10,7 +10,8 @@ use std::sync::MutexGuard;
 use replab_model::cluster::network::links::Traffic;
 use replab_model::cluster::nodes::topology::RegionName;
 use replab_model::{NodeName, lock_ignoring_poison};
-use replab_pg::conf;
+use replab_pg::control::ApplicationLogin;
+use replab_pg::{conf, sql};
 use replab_relay::{DialTarget, ListenAddress};
 
 use crate::link::{Link, NetworkConditions, client_link_ends, current_address};
@@ -93,6 +94,25 @@ impl Context {
     /// The text of a password file for external applications.
     pub fn application_passfile_text(&self) -> String {
         conf::application_passfile(&self.passwords.lesson, self.has_test_database())
+    }
+
+    /// How external applications log in to a running node.
+    pub(crate) async fn application_login(&self, node: &NodeName) -> ApplicationLogin {
+        let (role, database) = if self.has_test_database() {
+            (sql::application::SUPERUSER, sql::application::TEST_DATABASE)
+        } else {
+            (sql::LESSON_ROLE, sql::DATABASE)
+        };
+        let socket = match self.runtime.relay_dial_target(node).await {
+            Ok(DialTarget::Unix(socket)) => Some(socket),
+            Ok(DialTarget::Tcp(_) | DialTarget::Sidecar(..) | DialTarget::Down) | Err(_) => None,
+        };
+        ApplicationLogin {
+            role,
+            password: self.passwords.lesson.clone(),
+            database,
+            socket,
+        }
     }
 
     fn endpoints(&self) -> MutexGuard<'_, Endpoints> {

@@ -67,6 +67,11 @@ pub async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str)
 
     let differing = comparison.compare(&tables).await?;
     let mut result = comparison.result;
+    result.compared_tables = tables.iter().map(|table| table.name.clone()).collect();
+    op.lab
+        .cluster
+        .controls
+        .watch_tables(differing.iter().map(|diff| diff.table.name.clone()));
     if tables.len() > 1 {
         result.differing_tables = differing.iter().map(|diff| diff.table.name.clone()).collect();
     }

@@ -1,6 +1,7 @@
 //! Several primaries that get each other's writes by logical replication.
 
 pub mod delivery;
+pub mod differences;
 pub mod row_changes;
 pub mod row_gaps;
 pub mod schema_change;

@@ -28,7 +28,7 @@
 //!
 //! 1. Add a variant at the end of [`Rules`], and move `#[default]` to it. Recordings contain the variants' names, so
 //!    never rename or remove one.
-//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V7`, for example. Say in its
+//! 2. Add a method that is named after the new behaviour, and returns `self >= Self::V8`, for example. Say in its
 //!    comment what the lab did before.
 //! 3. Branch on that method, and keep the old code in the other branch.
 //! 4. Add a test that sends the same messages under the previous version and under today's, and asserts both outcomes.
@@ -49,8 +49,9 @@ pub enum Rules {
     V3,
     V4,
     V5,
-    #[default]
     V6,
+    #[default]
+    V7,
 }
 
 impl Rules {
@@ -198,6 +199,27 @@ impl Rules {
     /// command was a deviation from then on.
     pub(crate) fn waits_for_slow_readers(self) -> bool {
         self >= Self::V6
+    }
+
+    /// Whether a `reject` line in `pg_hba.conf` is a problem at its first refusal. Before, it had to refuse twice.
+    pub(crate) fn knows_rejected_logins(self) -> bool {
+        self >= Self::V7
+    }
+
+    /// Whether a standby behind a throttle counts as connected while it is receiving. Before, its late replies made it
+    /// silent.
+    pub(crate) fn tolerates_throttled_replies(self) -> bool {
+        self >= Self::V7
+    }
+
+    /// Whether a standby has a problem if its upstream gets no WAL from the primary. Before, its own stream was enough.
+    pub(crate) fn requires_wal_from_primary(self) -> bool {
+        self >= Self::V7
+    }
+
+    /// Whether differing rows are a problem until their own table compares clean. Before, any comparison ended that.
+    pub(crate) fn remembers_differences(self) -> bool {
+        self >= Self::V7
     }
 }
 

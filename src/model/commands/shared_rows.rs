@@ -118,8 +118,9 @@ impl CommandHandler for SharedRowsCommand {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         if let Some(copies) = diff_result_of(ended.outcome) {
-            model.shared.copies = Some((self.named_groups().clone(), copies.clone()));
-            model.shared.compared_at = model.shared.now;
+            model
+                .shared
+                .record_comparison(self.named_groups(), self.named_tables(), copies);
             let sides = self.named_groups().each_ref();
             if self.named_tables() == Some(ALL_TABLES) {
                 model.shared.record_full_diff(sides, copies, self.replaced_group());

@@ -241,6 +241,7 @@ impl Model<'_> {
             .quoting(connection_error)
             .fixed_by(self, Command::HEAL),
             Cause::PeerUnavailable => self.explain_unavailable_peer(finding, peer).quoting(connection_error),
+            Cause::UpstreamCutOff(upstream) => standbys::explain_cut_off_upstream(finding, upstream),
             Cause::ShutDown(request) => Diagnosis {
                 evidence: vec![format!("LOG: received {} shutdown request", request.mode)],
                 ..self.explain_stop(finding, CauseName::ShutDown, "It was asked to shut down.")

@@ -57,6 +57,8 @@ pub enum Cause<'a> {
     LinkFault,
     /// The peer is down, frozen, or doesn't answer.
     PeerUnavailable,
+    /// This server, through which its WAL has to pass, gets none of the primary's.
+    UpstreamCutOff(&'a Node),
     ShutDown(&'a ShutdownRequest),
     Killed,
     /// Another program has removed its container.
@@ -210,7 +212,9 @@ impl<'a> Finding<'a> {
     /// What is wrong, in a few words and without the cause.
     pub fn summary(&self) -> String {
         self.fill(match (self.symptom, self.subject) {
-            (Symptom::NotConnected, _) if self.cause == Cause::Circle => "{node} isn't getting WAL from a primary",
+            (Symptom::NotConnected, _) if matches!(self.cause, Cause::Circle | Cause::UpstreamCutOff(_)) => {
+                "{node} isn't getting WAL from a primary"
+            }
             (Symptom::NotConnected, Subject::Subscription(_)) => "{subject} on {node} is receiving nothing",
             (Symptom::NotConnected, Subject::MissingSubscription(_)) => "{node} is receiving nothing from {peer}",
             (Symptom::CannotApply, _) if self.peer.is_none() => "{node} can't apply a change",

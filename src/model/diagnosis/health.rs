@@ -11,6 +11,7 @@ pub(super) mod archive;
 pub(super) mod commits;
 mod connections;
 mod coverage;
+mod differences;
 mod failover;
 mod fetching;
 mod retention;
@@ -88,13 +89,14 @@ impl<'a> Model<'a> {
 
         // What the last sample showed says nothing about a server that doesn't answer.
         if answers {
-            server::check_logins(node, &mut found);
+            self.check_logins(node, &mut found);
             self.check_standby(node, &mut found);
             self.check_connections(node, &mut found);
             self.check_fetching(node, &mut found);
             self.check_commits(node, &mut found);
             self.check_archiver(node, &mut found);
             self.check_subscriptions(node, &mut found);
+            self.check_differences(node, &mut found);
             self.check_row_gaps(node, &mut found);
             self.check_subscription_loop(node, &mut found);
             self.check_retention(node, &mut found);
@@ -171,8 +173,11 @@ impl<'a> Model<'a> {
         !SHOWN_OTHERWISE.contains(&finding.symptom) && !self.follows_from_fault(finding)
     }
 
-    /// Whether a finding is only the consequence of a fault or of a command in progress.
+    /// Whether a finding is only the consequence of a fault, of a command in progress, or of its upstream's finding.
     pub(super) fn follows_from_fault(self, finding: &Finding) -> bool {
+        if let Cause::UpstreamCutOff(upstream) = finding.cause {
+            return !upstream.is_restored;
+        }
         if let Cause::Paused(_) = finding.cause {
             return !finding.node.is_restored;
         }

@@ -85,6 +85,14 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             }
         }
         Observation::Node(name, NodeObservation::Inspected(inspection)) => {
+            if let Some(group) = model
+                .group
+                .group_name
+                .as_ref()
+                .filter(|_| model.group.primary.as_ref() == Some(&name))
+            {
+                model.shared.record_dropped_tables(group, &inspection.dropped_tables);
+            }
             if let Some(node) = model.group.node_mut(&name) {
                 node.record_inspection(model.shared.now, inspection);
             }

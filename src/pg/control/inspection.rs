@@ -146,6 +146,16 @@ impl Control {
         }))
     }
 
+    /// Those of these tables that the lab's database doesn't have.
+    pub async fn missing_tables(&self, tables: &[String]) -> Result<Vec<String>, ControlError> {
+        self.with_shared_session(async |session| {
+            let statement = session.statement(inspection::MISSING_TABLES).await?;
+            let rows = session.client.query(&statement, &[&tables]).await?;
+            rows.iter().map(|row| column_value(row, "name")).collect()
+        })
+        .await
+    }
+
     /// The first few lines of the configuration files that would make the next start fail.
     pub async fn config_errors(&self) -> Result<Vec<String>, ControlError> {
         self.with_shared_session(async |session| {

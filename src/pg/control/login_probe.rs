@@ -1,9 +1,15 @@
 //! Checks that a server accepts a new connection. The sessions that are open keep working after many mistakes, such as
 //! a wrong `pg_hba.conf` or a deleted data directory.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::connect::PgConnection;
+use crate::control::session::ControlSession;
 use crate::control::{Control, ControlError};
+use crate::secret::Secret;
+use crate::sql::inspection::MAY_REFUSE_APPLICATION;
+use crate::{overload, sql};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The server logs each refusal, so the interval doubles after one, up to this.
@@ -31,6 +37,16 @@ impl LoginProbe {
     }
 }
 
+/// How the user's applications log in to a server.
+#[derive(Clone, Debug)]
+pub struct ApplicationLogin {
+    pub role: &'static str,
+    pub password: Secret,
+    pub database: &'static str,
+    /// The Unix socket that their relay connects to; None if it uses TCP.
+    pub socket: Option<PathBuf>,
+}
+
 /// Why new connections fail.
 #[derive(Clone, Debug)]
 pub struct LoginFailure {
@@ -40,6 +56,11 @@ pub struct LoginFailure {
 }
 
 impl Control {
+    /// Makes [`Self::check_login`] find a `pg_hba.conf` that admits the lab, but refuses these applications.
+    pub fn set_application_login(&self, login: ApplicationLogin) {
+        self.lock_connect_params().application = Some(login);
+    }
+
     /// Opens a new connection if one is due: after a reload, and otherwise every ten seconds at most. Returns the
     /// failure of the last attempt, which may take up to `limit`.
     ///
@@ -55,7 +76,13 @@ impl Control {
         let probe = match earlier {
             Some(probe) if !probe.is_due(Instant::now()) => probe,
             earlier => {
-                let error = self.with_dedicated_session(limit, async |_| Ok(())).await.err();
+                let mut error = self.with_dedicated_session(limit, async |_| Ok(())).await.err();
+                if error.is_none() && earlier.is_none() {
+                    error = overload::timeout(limit, self.refusal_of_application(&session))
+                        .await
+                        .ok()
+                        .flatten();
+                }
                 let earlier_failures = earlier.map_or(0, |probe| probe.failures);
                 LoginProbe {
                     loaded_at,
@@ -69,6 +96,26 @@ impl Control {
         session.cache().login_probe = Some(probe.clone());
         let is_repeated = probe.failures > 1;
         Ok(probe.error.map(|error| LoginFailure { error, is_repeated }))
+    }
+
+    /// Logs in as an application, but only if `pg_hba.conf` may refuse that, so that the logs stay quiet otherwise.
+    async fn refusal_of_application(&self, session: &ControlSession) -> Option<ControlError> {
+        let login = self.lock_connect_params().application.clone()?;
+        let kind = if login.socket.is_some() { "local" } else { "host" };
+        let statement = session.statement(MAY_REFUSE_APPLICATION).await.ok()?;
+        let reason = session
+            .client
+            .query_opt(&statement, &[&login.role, &login.database, &kind])
+            .await;
+        reason.ok()??;
+
+        let credentials = (login.role, &login.password);
+        let connection = match &login.socket {
+            Some(socket) => PgConnection::open_socket(socket, credentials, login.database, sql::CONTROL_NAME).await,
+            None => PgConnection::open(self.address(), credentials, login.database, sql::CONTROL_NAME).await,
+        };
+        let error = ControlError::from_connect_error(self.address(), connection.err()?);
+        error.is_refusal_by_hba().then_some(error)
     }
 }
 

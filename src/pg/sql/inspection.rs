@@ -110,14 +110,28 @@ SELECT pid, left(query, 120) AS query, date_part('epoch', clock_timestamp() - be
 WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIMIT 1";
 
 /// The lines of the configuration files that can't be applied. Values are left out, because they may contain passwords.
-/// `pending_setting` is the setting's name if it is waiting for a restart.
+/// `pending_setting` is the setting's name if it is waiting for a restart. A line of `pg_hba.conf` that has a `type` was
+/// understood, and its `error` is only a remark.
 pub const CONFIG_ERRORS: &str = "\
 SELECT sourceline, sourcefile, concat_ws(': ', name, error) AS error,
     (SELECT s.name FROM pg_show_all_settings() s WHERE s.name = lower(f.name) AND pending_restart) AS pending_setting
 FROM pg_show_all_file_settings() f
-WHERE error IS NOT NULL AND sourcefile IS NOT NULL";
+WHERE error IS NOT NULL AND sourcefile IS NOT NULL
+UNION ALL
+SELECT line_number, coalesce(to_json(r) ->> 'file_name', 'pg_hba.conf'), error, NULL FROM pg_hba_file_rules r
+WHERE type IS NULL AND error IS NOT NULL AND (pg_stat_file(current_setting('hba_file'), true)).size IS NOT NULL";
 
 /// Reads those files again, and sends the reason for each error as a notice. Nothing else tells a valid change that
 /// needs a restart from an invalid one, because `pending_restart` stays set after an earlier, valid change.
 pub const EXPLAIN_CONFIG_ERRORS: &str =
     "SELECT set_config('client_min_messages', 'debug3', true); SELECT FROM pg_show_all_file_settings()";
+
+/// A row if the role `$1` and the database `$2` exist, and `pg_hba.conf` either has a `reject` line, or has no line of
+/// the type `$3` for everyone.
+pub const MAY_REFUSE_APPLICATION: &str = "\
+SELECT FROM pg_roles, pg_database WHERE rolname = $1::text AND datname = $2::text
+    AND (SELECT bool_or(auth_method = 'reject') OR NOT bool_or(type = $3::text AND database = '{all}' AND user_name = '{all}'
+        AND coalesce(address, 'all') IN ('all', '0.0.0.0')) FROM pg_hba_file_rules)";
+
+/// Those of the tables `$1` that this database doesn't have.
+pub const MISSING_TABLES: &str = "SELECT name FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL";

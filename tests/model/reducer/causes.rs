@@ -4,6 +4,7 @@ use insta::assert_snapshot;
 use replab_model::cluster::command::WhyCommand;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::log::logged_errors::Activity;
 use replab_model::cluster::nodes::sample::{LogOrigin, ServerProcess};
 use replab_model::cluster::symptom::Symptom;
 use replab_model::diagnosis::explanation::Diagnosis;
@@ -259,8 +260,9 @@ fn explanations_have_only_holes_that_can_be_filled() {
         {
             let hole = format!("{{{}}}", hole.0);
             let is_in_patterns = !row.patterns.is_empty() && row.patterns.iter().all(|text| text.contains(&hole));
+            let is_own_subscription = row.activity == Activity::Apply && hole == "{subscription}";
             assert!(
-                is_in_patterns || ["{node}", "{upstream}"].contains(&&*hole),
+                is_in_patterns || is_own_subscription || ["{node}", "{upstream}"].contains(&&*hole),
                 "{}: {hole}",
                 row.name
             );

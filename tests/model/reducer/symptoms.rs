@@ -549,3 +549,43 @@ fn writes_that_a_rule_has_just_released_are_not_reported_as_hanging() {
     lab.settle();
     assert_eq!(lab.count(&hanging), 1, "the write still hasn't returned");
 }
+
+#[test]
+fn rejected_login_is_a_problem_at_once() {
+    for (rules, expected) in [(Rules::V6, &[][..]), (Rules::V7, &["no login: hba-reject-for-clients"])] {
+        let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
+        let login_error = Some(r#"FATAL: pg_hba.conf rejects connection for host "[local]""#.to_owned());
+        let inspection = Inspection {
+            login_error,
+            ..Inspection::default()
+        };
+        lab.inspect("p", inspection);
+        assert_eq!(lab.findings("p"), expected, "{rules:?}");
+    }
+}
+
+#[test]
+fn standby_is_only_healthy_if_its_upstream_gets_the_primarys_wal() {
+    for (rules, expected) in [(Rules::V6, &[][..]), (Rules::V7, &["not connected: upstream-cut-off"])] {
+        let mut lab = lab("", ["s1", "s2"]);
+        lab.model.shared.rules = rules;
+        lab.observe("s2", following("s1", "s2", 100));
+        let relaying = Sample {
+            senders: vec![sender("s2", "async", 100, 1)],
+            ..following("p", "s1", 100)
+        };
+        lab.observe("s1", relaying.clone());
+        assert_eq!(lab.findings("s2"), [""; 0]);
+
+        lab.observe("p", primary("", &[], 0));
+        lab.observe(
+            "s1",
+            Sample {
+                receiver: None,
+                ..relaying
+            },
+        );
+        assert_eq!(lab.findings("s2"), expected, "{rules:?}");
+    }
+}

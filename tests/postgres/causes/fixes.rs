@@ -7,7 +7,7 @@ use replab_model::diagnosis::explanation::Diagnosis;
 use super::drills::{MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::fix_check::{BeforeFault, check_fix};
 use super::known_errors::WRITE_WAL;
-use super::steps::{Step, append, play, reload, run, steps, type_in, with_safeguards};
+use super::steps::{Step, append, play, reload, run, steps, subscribe, type_in, with_safeguards};
 use super::{findings, until_cause};
 use crate::support::harness::{Harness, name};
 
@@ -71,6 +71,8 @@ everywhere! { WriterPlan::default();
     former_primary_with_a_typo_gets_a_warning;
     switchover_keeps_the_old_primarys_pg_hba_conf;
     standby_avoids_an_abandoned_timeline;
+    password_advice_names_the_file_that_the_server_reads [in_docker_18: Extended];
+    subscription_without_a_slot_can_be_dropped_as_advised;
 }
 
 /// Promotes s1, and then goes back to p.
@@ -159,5 +161,32 @@ async fn standby_avoids_an_abandoned_timeline(mut harness: Harness) {
     harness
         .until_psql("s2", "SELECT status FROM pg_stat_wal_receiver", "streaming")
         .await;
+    harness.close().await;
+}
+
+async fn password_advice_names_the_file_that_the_server_reads(mut harness: Harness) {
+    let change = "sql p ALTER ROLE replab_repl PASSWORD 'changed'";
+    play(&mut harness, run(&[change, "shell s1 pg_ctl restart"])).await;
+    let diagnosis = until_cause(&mut harness, "s1", "password-changed").await;
+
+    let file = diagnosis.inspect[0].script.rsplit(' ').next().unwrap();
+    let correct = format!("shell s1 sed -i 's/:replab_repl:.*/:replab_repl:changed/' {file}");
+    harness.command(&correct).await;
+    harness
+        .until_psql("s1", "SELECT status FROM pg_stat_wal_receiver", "streaming")
+        .await;
+    harness.close().await;
+}
+
+async fn subscription_without_a_slot_can_be_dropped_as_advised(mut harness: Harness) {
+    let rename_slot = "ALTER SUBSCRIPTION sub SET (slot_name = never_created)";
+    play(&mut harness, subscribe(rename_slot, "SELECT")).await;
+    let diagnosis = until_cause(&mut harness, "x", "logical-slot-missing").await;
+
+    for statement in diagnosis.explanation.split('`').skip(1).step_by(2) {
+        harness.command(&format!("shell x psql -c '{statement}'")).await;
+    }
+    let count = "psql -Atc 'SELECT count(*) FROM pg_subscription'";
+    assert_eq!(harness.try_shell("x", count).await.unwrap().trim(), "0");
     harness.close().await;
 }

@@ -252,6 +252,11 @@ cases! {
         append("s1", "restore_command = 'sleep 300'", "pg_ctl stop && pg_ctl -W start");
     hba_no_entry_for_clients: "hba-no-entry-for-clients" on "s1",
         run(&["shell s1 sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl restart"]);
+    hba_reject_for_clients: "hba-reject-for-clients" on "s1",
+        run(&["shell s1 sed -i '1a host all all all reject' $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    hba_reject_for_applications [in_docker_18: Extended]: "hba-reject-for-clients" on "s1", run(&[
+        "shell s1 sed -i -e '1a local all replab_lesson reject' -e '1a host all replab_lesson all reject' $PGDATA/pg_hba.conf; pg_ctl reload",
+    ]);
     read_only: "read-only" on "p", reload("p", "default_transaction_read_only = on");
     read_only_database: "read-only" on "p", run(&[
         "sql p ALTER DATABASE lab SET default_transaction_read_only = on",

@@ -92,6 +92,10 @@ cases! {
     query_holds_up_replay [as_processes: Short]: ("s1", Symptom::NotReplaying, "recovery-conflict"), fault_of(STALE_REPLICA, "recovery-conflict");
     reloaded_hba_file_refuses_only_new_connections: ("p", Symptom::NoLogin, "hba-no-entry-for-clients"),
         run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    pg_hba_conf_that_a_reload_has_refused [in_docker_18: Extended]: ("p", Symptom::ConfigError, "config-error"),
+        run(&["shell p echo 'host all app 10.0.0.0/8 scram-sha256' >> $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    cascade_below_a_standby_that_is_cut_off: ("s2", Symptom::NotConnected, "upstream-cut-off"),
+        run(&["follow s2 s1", "shell s1 psql -c \"ALTER SYSTEM SET primary_slot_name = 'other'\"; pg_ctl reload"]);
     standby_follows_the_old_primary [as_processes: Short]: ("s2", Symptom::FollowsRival, "upstream-is-rival"),
         run(&["kill p", "promote s1", "start p"]);
     edit_is_not_reloaded [as_processes: Short]: ("p", Symptom::NotInForce, "not-reloaded"),

@@ -1,6 +1,9 @@
 //! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that
 //! differed.
 
+use replab_model::Model;
+use replab_model::cluster::symptom::Symptom;
+
 use super::servers::{LARGE_VALUE, Servers};
 use crate::support::harness::DEADLINE;
 
@@ -358,5 +361,40 @@ async fn ddl_that_fails_halfway_says_how_to_finish() {
         .psql("b", "INSERT INTO t VALUES (2); INSERT INTO u VALUES (2)")
         .await;
     servers.assert_identical("the advice").await;
+    servers.lab.close().await;
+}
+
+#[lab_test(extended, multi_thread)]
+async fn difference_stays_until_its_table_compares_clean_or_is_dropped() {
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
+    let differ = |model: Model| {
+        model
+            .problems()
+            .iter()
+            .any(|found| found.symptom == Symptom::RowsDiffer)
+    };
+
+    servers
+        .must("ddl CREATE TABLE one (id int PRIMARY KEY); CREATE TABLE two (id int PRIMARY KEY)")
+        .await;
+    servers
+        .write_unreplicated("a", "INSERT INTO one VALUES (1); INSERT INTO two VALUES (1)")
+        .await;
+    for command in ["diff a b all", "diff a b", "resolve b a keep a one", "diff b a one"] {
+        servers.must(command).await;
+        assert!(differ(servers.lab.model()), "after {command}");
+    }
+    assert_eq!(servers.copies(), "converged");
+
+    servers.on_both("DROP TABLE two").await;
+    servers.lab.until_true("no difference", |model| !differ(model)).await;
+
+    servers.write_unreplicated("a", "INSERT INTO one VALUES (2)").await;
+    servers.must("diff a b one").await;
+    assert!(differ(servers.lab.model()));
+    servers.must("resolve a b keep a public.one").await;
+    assert!(!differ(servers.lab.model()));
     servers.lab.close().await;
 }

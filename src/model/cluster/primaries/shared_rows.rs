@@ -138,6 +138,9 @@ pub struct DiffResult {
     /// The tables that differ, if several were compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differing_tables: Vec<String>,
+    /// The full names of all tables that were compared, if the command names its tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub compared_tables: Vec<String>,
     /// Further sentences for the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -240,6 +240,17 @@ impl Model<'_> {
 
         // Behind a throttle, the WAL to confirm may be in transit for any time.
         let throttled = down.rate.is_some() || back.rate.is_some();
+        // A standby replies only to a complete message, and that may take longer than any reply is due.
+        let is_receiving = standby.is_some_and(|node| node.is_responding() && node.receiver().is_some());
+        if throttled
+            && is_receiving
+            && !down.blocks()
+            && !back.blocks()
+            && self.shared.rules.tolerates_throttled_replies()
+        {
+            return false;
+        }
+
         let is_late = age > self.shared.extended(SILENT_US as u64) as i64;
         age > self.reply_due_us(upstream, standby)
             || (age > SILENT_US && cut)

@@ -90,6 +90,7 @@ impl ModelMut<'_> {
         self.rejoins.clear();
         self.recovery = RecoveryLog::default();
         self.shared.copies = None;
+        self.shared.differences.clear();
         self.shared.deliveries.clear();
         self.shared.row_gaps.clear();
         self.shared.other_writers.last_active_at = None;

@@ -14,6 +14,7 @@ use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
 use crate::cluster::primaries::delivery::Delivery;
+use crate::cluster::primaries::differences::Difference;
 use crate::cluster::primaries::row_gaps::RowGap;
 use crate::cluster::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
@@ -100,6 +101,9 @@ pub struct Shared {
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When `copies` was last compared.
     pub compared_at: Stamp,
+    /// The comparisons whose differences are still there, as far as the lab knows; oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<Difference>,
     pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
     pub comparisons: Vec<ComparisonTable>,

@@ -148,7 +148,7 @@ symptoms! {
         summary: "{node} isn't streaming from {peer}",
         end: None,
         inspect: r#"psql -c "SELECT status, sender_host, sender_port, slot_name FROM pg_stat_wal_receiver""#,
-        when: "a standby or a subscription isn't receiving anything, or standbys are only streaming from themselves or each other",
+        when: "a standby or a subscription isn't receiving anything, or a standby is streaming from a server that gets none of the primary's WAL",
     }
     NotReplaying = "not replaying" {
         level: Problem,
@@ -224,7 +224,7 @@ symptoms! {
         summary: "the rows on {node} and {peer} differ",
         end: None,
         inspect: SHOW_SUBSCRIPTIONS,
-        when: "the last `diff` found differences after all changes had arrived",
+        when: "a `diff` found differences after all changes had arrived, and the same pair hasn't compared that table clean since",
     }
     CommitsWait = "commits wait" {
         level: Problem,
@@ -562,8 +562,8 @@ symptoms! {
         grace_ms: CONFIRMED_MS,
         summary: "{node}'s configuration files have an error",
         end: None,
-        inspect: r#"psql -c "SELECT sourcefile, sourceline, name, error FROM pg_file_settings WHERE error IS NOT NULL""#,
-        when: "`pg_file_settings` shows an invalid line, which usually makes the next start fail",
+        inspect: r#"psql -c "SELECT sourcefile, sourceline, name, error FROM pg_file_settings WHERE error IS NOT NULL" -c "SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL""#,
+        when: "`pg_file_settings` or `pg_hba_file_rules` shows an invalid line, which usually makes the next start fail",
     }
     NotInForce = "not in force" {
         level: Warning,

@@ -12,19 +12,13 @@ use crate::{Model, Node, NodeName};
 
 impl<'a> Model<'a> {
     pub(super) fn check_row_gaps(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
-        // That one is listed as a problem.
-        let compared = self.gap_of_last_diff();
-        for gap in self.shared.current_gaps().filter(|gap| Some(*gap) != compared) {
+        for gap in self
+            .shared
+            .current_gaps()
+            .filter(|gap| !self.is_listed_as_difference(gap))
+        {
             found.extend(self.finding_for_gap(node, gap));
         }
-    }
-
-    pub(super) fn gap_of_last_diff(self) -> Option<&'a RowGap> {
-        let (sides, diff) = self.shared.copies.as_ref()?;
-        self.shared
-            .row_gaps
-            .iter()
-            .find(|gap| gap.sides == *sides && gap.diff.as_ref() == Some(diff))
     }
 
     fn primaries_of(self, gap: &RowGap) -> Option<[&'a NodeName; 2]> {

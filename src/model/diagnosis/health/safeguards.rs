@@ -198,8 +198,8 @@ fn config_errors(node: &Node) -> Option<Diagnosis> {
         return None;
     }
 
-    let text = "A reload keeps the old value, and logs what is wrong, but the next start is likely to fail. Correct the line, \
-                and reload.";
+    let text = "A reload logs what is wrong, and keeps the old value, or all the old rules of pg_hba.conf. The next start is \
+                likely to fail. Correct the line, and reload.";
     Some(explained(CauseName::ConfigError, text).with_evidence(errors))
 }
 

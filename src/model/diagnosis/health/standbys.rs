@@ -1,5 +1,7 @@
 //! Does each standby replay what its upstream writes, and how far behind is it?
 
+use std::iter::successors;
+
 use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{MemberCommand, NodeCommand, ShellLine};
@@ -36,7 +38,8 @@ impl<'a> Model<'a> {
     pub(super) fn check_standby(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut symptoms = Vec::new();
         if node.is_standby() {
-            symptoms.extend(self.stream_problem(node).or_else(|| self.rival_problem(node)));
+            let stream_problem = self.stream_problem(node).or_else(|| self.rival_problem(node));
+            symptoms.extend(stream_problem.or_else(|| self.cascade_problem(node)));
             symptoms.extend(self.replay_problem(node));
             if symptoms.is_empty() {
                 symptoms.extend(self.lag_warning(node));
@@ -119,9 +122,25 @@ impl<'a> Model<'a> {
         Some((Symptom::FollowsRival, diagnosis.into()))
     }
 
+    /// The problem of a standby that is streaming from a server that gets none of the primary's WAL itself.
+    fn cascade_problem(self, node: &'a Node) -> Option<(Symptom, Cause<'a>)> {
+        if !self.shared.rules.requires_wal_from_primary() {
+            return None;
+        }
+
+        // The limit ends a cycle of upstreams.
+        let mut upstreams =
+            successors(self.group.upstream_of(node), |up| self.group.upstream_of(up)).take(self.nodes.len());
+        let is_cut_off = |up: &&Node| up.is_restored || (up.is_standby() && self.stream_problem(up).is_some());
+        Some((
+            Symptom::NotConnected,
+            Cause::UpstreamCutOff(upstreams.find(is_cut_off)?),
+        ))
+    }
+
     /// Whether a standby's upstreams stream from each other, so that no WAL of a primary reaches it.
     fn is_fed_by_a_circle(self, node: &'a Node) -> bool {
-        let upstreams = std::iter::successors(Some(node), |standby| self.upstream_of(standby));
+        let upstreams = successors(Some(node), |standby| self.upstream_of(standby));
         let mut streaming =
             upstreams.take_while(|other| other.is_standby() && other.is_responding() && self.is_seen_streaming(other));
         // Only in a circle can the chain be longer than the list of nodes.
@@ -362,6 +381,21 @@ impl<'a> Model<'a> {
             },
         }
     }
+}
+
+/// Explains a standby whose WAL would have to come through `upstream`.
+pub(in crate::diagnosis) fn explain_cut_off_upstream(finding: &Finding, upstream: &Node) -> Diagnosis {
+    let name = &upstream.name;
+    if upstream.is_restored {
+        let text = format!("Its WAL comes from {name}, which is a restored copy, and so gets none of the primary's.");
+        return explained(CauseName::UpstreamCutOff, text);
+    }
+
+    let text = format!(
+        "{} is connected, but its WAL has to pass through {name}, which isn't getting any. `why {name}` says why.",
+        finding.node.name
+    );
+    explained(CauseName::UpstreamCutOff, text)
 }
 
 fn streams_from_itself(node: &Node) -> bool {

@@ -2,7 +2,7 @@
 
 use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{SharedRowsCommand, ShellLine, SubscriptionCommand};
+use crate::cluster::command::SubscriptionCommand;
 use crate::cluster::log::known_errors::Shell;
 use crate::cluster::nodes::inspection::{Inspection, SubscriptionProgress, Wait, WaitKind};
 use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
@@ -104,13 +104,6 @@ impl<'a> Model<'a> {
                 (Symptom::NotConnected, cause),
             ));
         }
-
-        if let Some(other) = self.primary_with_other_rows(node) {
-            let cause = self
-                .command_changing_subscriptions()
-                .unwrap_or_else(|| self.explain_differing_rows([&node.name, other]).into());
-            found.push(finding(Subject::Node, Some(other), (Symptom::RowsDiffer, cause)));
-        }
     }
 
     fn planned_status(self, node: &Node, row: &SampledSubscription) -> Option<&'a SubscriptionStatus> {
@@ -149,19 +142,11 @@ impl<'a> Model<'a> {
     }
 
     /// A command of any group that is changing subscriptions, or the rows that they carry.
-    fn command_changing_subscriptions(self) -> Option<Cause<'a>> {
+    pub(super) fn command_changing_subscriptions(self) -> Option<Cause<'a>> {
         let mut commands = self.shared.ops.values().filter_map(|op| op.command.as_ref());
         commands
             .find(|command| command.facts().uses_subscriptions)
             .map(Cause::Command)
-    }
-
-    /// The other primary of the last `diff`, if that has found rows in which it differs from this node.
-    fn primary_with_other_rows(self, node: &Node) -> Option<&'a NodeName> {
-        let ([one, other], result) = self.shared.copies.as_ref()?;
-        let ends = [self.shared.primaries.get(one)?, self.shared.primaries.get(other)?];
-        let is_compared = result.has_diverged() && ends.contains(&&node.name);
-        ends.into_iter().find(|end| is_compared && **end != node.name)
     }
 
     fn subscription_symptom(
@@ -363,44 +348,6 @@ impl<'a> Model<'a> {
         {
             let text = format!("received_lsn is at least {} behind the publisher", format_bytes(bytes));
             diagnosis.evidence.push(text);
-        }
-    }
-
-    /// Explains the result of the last `diff`.
-    fn explain_differing_rows(self, ends: [&NodeName; 2]) -> Diagnosis {
-        let Some(([one, other], result)) = &self.shared.copies else {
-            return Diagnosis::default();
-        };
-        if let Some(gap) = self.gap_of_last_diff()
-            && let Some(diagnosis) = self.explain_gap(gap)
-        {
-            return Diagnosis {
-                cause: CauseName::RowsDiffer,
-                ..diagnosis
-            };
-        }
-
-        let text = format!(
-            "`diff {one} {other}` found the difference at {}, after all changes had arrived. Replication doesn't \
-             repair it, and reports no error. Choosing one side's rows discards the other's. This problem stays listed \
-             until a new `diff` finds no difference.",
-            self.shared.compared_at.format_elapsed()
-        );
-        let count_rows = r#"psql -c "SELECT count(*), sum(hashtext(t::text)) FROM replab.items t""#;
-        let resolve = SharedRowsCommand::Resolve {
-            sides: [one.clone(), other.clone()],
-            keep: one.clone(),
-            table: None,
-        };
-        let mut inspect = Vec::new();
-        if !result.differences.is_empty() {
-            inspect.extend(ends.map(|node| ShellLine::new(node, count_rows)));
-        }
-        Diagnosis {
-            evidence: vec![result.describe([one, other])],
-            lab_command: (!result.differences.is_empty()).then(|| resolve.into()),
-            inspect,
-            ..explained(CauseName::RowsDiffer, text)
         }
     }
 }

@@ -154,12 +154,12 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     },
     KnownError {
         name: CauseName::PasswordChanged,
-        patterns: &[r#"password authentication failed for user "replab_repl"{_}password retrieved from file"#],
-        explanation: "The password for replab_repl on {upstream} no longer matches the one in {node}'s password file. \
-            If the role's password was changed, put the new one into that file on every standby. Otherwise correct the \
-            file on {node}.",
+        patterns: &[r#"password authentication failed for user "replab_repl"{_}password retrieved from file "{file}""#],
+        explanation: "The password for replab_repl on {upstream} no longer matches the one that {node}'s server reads \
+            from {file}. If the role's password was changed, put the new one into that file, on every standby. \
+            Otherwise correct the file on {node}.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "cut -d: -f1-4 ~/.pgpass")],
+        commands: &[(Own, "cut -d: -f1-4 {file}")],
         ..STREAMING
     },
     KnownError {
@@ -182,7 +182,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             connects as replab_repl.",
         remedy: Remedy::Repoint,
         commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
-        inspect: Some("ls -lA ~ | grep pgpass || echo no password file"),
+        inspect: Some("ls -lA ~ | grep -E 'pgpass|passfile' || echo no password file"),
         lab_command: FOLLOW,
         ..STREAMING
     },
@@ -656,6 +656,15 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
+        name: CauseName::HbaRejectForClients,
+        patterns: &["pg_hba.conf rejects connection for host"],
+        explanation: "A `reject` line in {node}'s pg_hba.conf matches first, so later lines are ignored. The fix disables \
+            every such line that isn't for replication, so if one is meant for other clients, narrow it instead.",
+        remedy: Remedy::ChangeHba,
+        commands: &[(Own, "sed -i.bak -e '/^[a-z]*[[:space:]]*replication/b' -e '/reject/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        ..SERVING
+    },
+    KnownError {
         name: CauseName::DataDirectoryEmptied,
         patterns: &[r#"could not open file "global/pg_filenode.map": No such file or directory"#],
         explanation: "A file that every login needs is missing, as it is when a data directory is emptied while its server \
@@ -837,8 +846,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["logical decoding cannot be used while in recovery"],
         explanation: "{upstream} is a standby now, and its slots didn't move to the new primary. Point the \
             subscription there, with ALTER SUBSCRIPTION … CONNECTION. A new slot there would start from the current \
-            position, so the changes in between would never reach {node}. To get them, empty the tables and subscribe \
-            again.",
+            position, so the changes in between would never reach {node}. To get them, you need a new subscription. \
+            `why` shows how to drop this one once it points there.",
         remedy: Remedy::Inspect,
         commands: SHOW_LOGICAL_SLOTS,
         ..APPLY
@@ -944,9 +953,12 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: CauseName::LogicalSlotMissing,
         patterns: &[r#"replication slot "{slot}" does not exist"#],
-        explanation: "{upstream} has no slot {slot}: it was dropped, or was left behind in a failover. A new slot \
-            would start from the current position, so the changes in between would never reach {node}. To get them, \
-            save the rows that only {node} has, empty its tables, and subscribe again.",
+        explanation: "{upstream} has no slot {slot}: it was never created, was dropped, or was left behind in a failover. \
+            A new slot would start from the current position, so the changes in between would never reach {node}. To \
+            get them, you need a new subscription. A plain DROP fails without the slot, so note the connection string, \
+            and run `ALTER SUBSCRIPTION {subscription} DISABLE`, `ALTER SUBSCRIPTION {subscription} SET (slot_name = NONE)` \
+            and `DROP SUBSCRIPTION {subscription}`. Then save the rows that only {node} has, empty its tables, and \
+            subscribe again.",
         remedy: Remedy::Inspect,
         commands: SHOW_LOGICAL_SLOTS,
         ..APPLY

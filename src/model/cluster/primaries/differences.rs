@@ -1,0 +1,93 @@
+//! The tables in which two primaries were found to differ. Each stays listed until the same pair compares it clean, or
+//! one of them drops it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::command::SharedRowsCommand;
+use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::primaries::shared_rows::{DiffResult, ITEMS};
+use crate::{Shared, Stamp};
+
+/// A comparison that has found differing rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    pub sides: [GroupName; 2],
+    /// The tables as the command has named them; None for the lab's own.
+    pub selection: Option<String>,
+    pub at: Stamp,
+    pub result: DiffResult,
+    /// The full names of the tables that still differ.
+    pub tables: BTreeSet<String>,
+}
+
+impl Difference {
+    /// The `diff` that repeats the comparison.
+    pub(crate) fn command(&self) -> SharedRowsCommand {
+        SharedRowsCommand::Diff {
+            sides: self.sides.clone(),
+            table: self.selection.clone(),
+        }
+    }
+}
+
+impl DiffResult {
+    /// The tables that differ, and those that don't. A result that names none is about the lab's own table.
+    fn differing_and_clean_tables(&self) -> (BTreeSet<String>, BTreeSet<String>) {
+        let mut differing = BTreeSet::from_iter(self.differing_tables.clone());
+        let mut compared = BTreeSet::from_iter(self.compared_tables.clone());
+        if compared.is_empty() {
+            compared.insert(ITEMS.to_owned());
+        }
+        if self.differing > 0 && compared.len() == 1 {
+            differing.clone_from(&compared);
+        }
+
+        let is_complete = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
+        compared.retain(|table| is_complete && !differing.contains(table));
+        (differing, compared)
+    }
+}
+
+impl Shared {
+    /// Records the result of a comparison of these two groups.
+    pub(crate) fn record_comparison(&mut self, sides: &[GroupName; 2], selection: Option<&str>, result: &DiffResult) {
+        self.copies = Some((sides.clone(), result.clone()));
+        self.compared_at = self.now;
+        if !self.rules.remembers_differences() {
+            self.differences.clear();
+        }
+
+        let (differing, clean) = result.differing_and_clean_tables();
+        let is_same_pair = |known: &Difference| sides.iter().all(|side| known.sides.contains(side));
+        self.forget_differences(is_same_pair, |table| {
+            clean.contains(table) || (result.has_diverged() && differing.contains(table))
+        });
+
+        if result.has_diverged() {
+            self.differences.push(Difference {
+                sides: sides.clone(),
+                selection: selection.map(str::to_owned),
+                at: self.now,
+                result: result.clone(),
+                tables: differing,
+            });
+        }
+    }
+
+    /// Records that a group's primary doesn't have these tables any more.
+    pub(crate) fn record_dropped_tables(&mut self, group: &GroupName, dropped: &[String]) {
+        self.forget_differences(|known| known.sides.contains(group), |table| dropped.contains(table));
+    }
+
+    fn forget_differences(&mut self, is_affected: impl Fn(&Difference) -> bool, is_over: impl Fn(&String) -> bool) {
+        self.differences.retain_mut(|known| {
+            if !is_affected(known) {
+                return true;
+            }
+            known.tables.retain(|table| !is_over(table));
+            !known.tables.is_empty()
+        });
+    }
+}
