@@ -114,6 +114,17 @@ pub async fn switch_over(
     finish_handover(op, node, &control, repointed).await
 }
 
+/// Fails if the primary wouldn't start again after a switchover has stopped it.
+pub async fn require_valid_files(lab: &Context, primary: &NodeName) -> Result<()> {
+    match lab.control_connection(primary)?.config_errors().await?.first() {
+        Some(error) => Err(Failure::Other(format!(
+            "{primary} wouldn't start again as a standby, because of {error}. Correct that first; {primary} was not \
+             stopped, and stays the primary"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Fails unless the standby replays promptly what it has received. The primary's shutdown waits until it has received
 /// the rest, but not for replay.
 async fn require_prompt_replay(lab: &Context, node: &NodeName) -> Result<()> {

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 mod archive;
 mod compare;
 mod context;
+mod data_directory;
 mod goal_query;
 mod halts;
 mod handover;
@@ -133,6 +134,11 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             rule,
             standbys,
         } => handover::switch_over(op, old, node, rule.as_ref(), standbys).await,
+
+        Action::IfFilesAreValid(node, action) => {
+            handover::require_valid_files(&op.lab, node).await?;
+            Box::pin(execute(op, action)).await
+        }
 
         Action::Follow { standby, upstream } => member::follow_upstream(op, standby, upstream).await,
         Action::FollowAll { standbys, upstream } => member::make_standbys_follow(op, standbys, upstream).await,

@@ -1,5 +1,6 @@
 //! Forwards runtime events: node starts and exits, logs, and free disk space.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,8 +11,9 @@ use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, 
 use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_runtime::RuntimeEvent;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Context, refresh_relay_targets};
+use crate::{Context, data_directory, refresh_relay_targets};
 
 /// An unthrottled writer fills about 10 MB between two samples.
 const DISK_SPACE_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,11 +48,20 @@ pub fn forward_events(lab: &Arc<Context>) {
 
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
+        let mut directory_watches = BTreeMap::new();
         while let Some(mut event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {
             if let RuntimeEvent::State(node, NodeState::Exited(_) | NodeState::Running) = &event {
                 let lab = Arc::clone(&lab);
                 let node = node.clone();
                 tokio::spawn(async move { refresh_relay_targets(&lab, &node).await });
+            }
+
+            if let RuntimeEvent::State(node, state) = &event {
+                directory_watches.remove(node);
+                if matches!(state, NodeState::Exited(_)) && lab.patroni().is_none() {
+                    let task = tokio::spawn(data_directory::watch(Arc::clone(&lab), node.clone()));
+                    directory_watches.insert(node.clone(), AbortOnDropHandle::new(task));
+                }
             }
 
             if let Some(node) = node_worth_another_login(&event)

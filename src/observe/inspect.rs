@@ -145,7 +145,7 @@ impl Inspector {
 
             let is_empty = inspection == Inspection::default();
             if !(is_empty && was_empty) {
-                self.send(NodeObservation::Inspected(inspection)).await;
+                self.send(NodeObservation::Inspected(Box::new(inspection))).await;
             }
             was_empty = is_empty;
 

@@ -30,6 +30,7 @@ pub use login_probe::{ApplicationLogin, LoginFailure};
 pub use record::sanitized_statement;
 use replab_model::lock_ignoring_poison;
 use session::ControlSession;
+pub use setup::parse_backup_label;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::secret::Secret;

@@ -247,7 +247,8 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
         AND (pg_stat_file('pg_wal/' || left(name, 8) || '.history', true)).size IS NOT NULL),
     ARRAY(SELECT current_setting(name)::bigint FROM unnest($1::text[]) WITH ORDINALITY AS t(name, n) ORDER BY n),
     pg_read_file('backup_label.old', 0, 4096, true),
-    current_setting('restore_command') <> '' AND (pg_stat_file('standby.signal', true)).size IS NULL";
+    current_setting('restore_command') <> '' AND (pg_stat_file('standby.signal', true)).size IS NULL,
+    (SELECT checkpoint_lsn FROM pg_control_checkpoint())";
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through
 /// all settings: it is read at connect and after a reload. Not from the view `pg_settings`, whose definition a server

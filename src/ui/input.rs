@@ -4,7 +4,7 @@ use replab_model::cluster::journal::Tone;
 use replab_model::{Lab, LabStage, Model};
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
-use crate::input::bindings::next_steps::next_steps;
+use crate::input::bindings::next_steps::node_for_keys;
 use crate::input::bindings::{actions, binding_for};
 use crate::input::keys::{Intent, Key, KeyInput, QuitMode};
 use crate::panels::{journal, topology};
@@ -233,12 +233,7 @@ impl View {
     /// A key that can do nothing with the selected node acts on the node that the key line names with it.
     fn run_on_step_node_or_selection(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
         let model = lab.group_at(self.group);
-        let offered = next_steps(model)
-            .into_iter()
-            .find(|step| binding.keys.contains(&step.key))
-            .and_then(|s| s.node);
-
-        if let Some(node) = offered
+        if let Some(node) = node_for_keys(model, binding.keys)
             && binding.unavailable_reason(model, self).is_some()
         {
             let selected = self.node.replace(node.clone());

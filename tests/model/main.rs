@@ -19,6 +19,7 @@ mod handbook;
 mod highlights;
 mod incidents;
 mod install_script;
+mod kept_history;
 mod labels;
 mod layers;
 mod lesson;

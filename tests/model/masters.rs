@@ -374,6 +374,24 @@ fn conflict_outcome_shows_both_values() {
 }
 
 #[test]
+fn a_difference_stays_until_its_own_table_compares_clean() {
+    for (rules, compared, remaining) in [(Rules::V7, "other", 1), (Rules::V7, "mine", 0), (Rules::V6, "other", 0)] {
+        let mut lab = masters(2, 0);
+        lab.model.shared.rules = rules;
+        for (table, differing) in [("mine", 1), (compared, 0)] {
+            lab.command(&format!("diff a b {table}"));
+            lab.complete_last(OpOutput::Diffed(DiffResult {
+                drained: [true; 2],
+                differing,
+                compared_tables: vec![format!("public.{table}")],
+                ..DiffResult::default()
+            }));
+        }
+        assert_eq!(lab.model.shared.differences.len(), remaining, "{rules:?} {compared}");
+    }
+}
+
+#[test]
 fn writer_that_saw_the_other_value_is_not_called_blind() {
     let seen = RowDifference {
         id: 1,

@@ -8,6 +8,7 @@ mod evidence;
 mod files;
 mod fix_check;
 mod fixes;
+mod histories;
 mod known_errors;
 mod mistakes;
 mod monitoring;

@@ -197,6 +197,7 @@ pub fn sample(role: Role, wal: u64) -> Sample {
         replay_paused: false,
         replay_age_us: None,
         start_epoch_us: 1,
+        checkpoint: None,
         senders: Vec::new(),
         receiver: None,
         slots: Vec::new(),

@@ -57,11 +57,23 @@ fn format_finding(finding: &Diagnosis) -> String {
     ];
 
     let mut text = format!("{}\n", finding.summary);
-    for (label, lines) in sections {
-        for (index, line) in lines.iter().enumerate() {
-            let label = if index == 0 { label } else { "" };
-            text += &format!("  {label:<12}{line}\n");
-        }
+    text.extend(sections.map(format_section));
+    if let Some(other) = &finding.other_repair {
+        text += &format!("  to keep {} instead\n", other.keeps);
+        text += &format_section(("fix", commands(&other.fix)));
+        text += &format_section((
+            "in the lab",
+            other.lab_command.iter().map(ToString::to_string).collect(),
+        ));
+    }
+    text
+}
+
+fn format_section((label, lines): (&str, Vec<String>)) -> String {
+    let mut text = String::new();
+    for (index, line) in lines.iter().enumerate() {
+        let label = if index == 0 { label } else { "" };
+        text += &format!("  {label:<12}{line}\n");
     }
     text
 }

@@ -117,6 +117,7 @@ worded! {
         PendingRestart = "pending-restart",
         PortInUse = "port-in-use",
         PreparedTransaction = "prepared-transaction",
+        PrimaryWentBack = "primary-went-back",
         PublicationEmpty = "publication-empty",
         PublicationMissing = "publication-missing",
         PublisherIsStandby = "publisher-is-standby",

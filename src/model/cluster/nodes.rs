@@ -1,5 +1,6 @@
 //! Servers: the desired topology, samples of their state, and what is derived from them.
 
+pub mod data_directory;
 pub(crate) mod disk;
 pub mod inspection;
 pub(crate) mod lifecycle;

@@ -217,6 +217,11 @@ impl Rules {
         self >= Self::V7
     }
 
+    /// Whether a primary that has started from older data has a problem. Before, only its standbys had one.
+    pub(crate) fn notices_restored_primaries(self) -> bool {
+        self >= Self::V7
+    }
+
     /// Whether differing rows are a problem until their own table compares clean. Before, any comparison ended that.
     pub(crate) fn remembers_differences(self) -> bool {
         self >= Self::V7

@@ -66,7 +66,8 @@ impl CommandHandler for HandoverCommand {
             Self::Promote(node) => Started::Work(Action::Promote(node.clone())),
             Self::Switchover(node) => {
                 let old = model.primary.clone().ok_or("there is no primary")?;
-                Started::Work(poll_standbys::switchover_action(model.view(), old, node.clone()))
+                let switchover = poll_standbys::switchover_action(model.view(), old.clone(), node.clone());
+                Started::Work(role_changes::protect_old_primary(model.view(), &old, switchover))
             }
             Self::Failover { allow_loss } => {
                 if *allow_loss && let Some(waiting) = poll_standbys::allow_loss_in_election(model, origin) {

@@ -1,5 +1,6 @@
 //! Commands that change roles consult the findings before they stop anything.
 
+use crate::cluster::command::action::Action;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::inspection::WaitKind;
 use crate::cluster::rules::expects_inspections;
@@ -45,6 +46,18 @@ pub(super) fn require_usable_source<'a>(model: Model<'a>, primary: &'a Node) -> 
             primary.name
         )),
         None => Ok(()),
+    }
+}
+
+/// Keeps a switchover from stopping a primary that the lab has warned wouldn't start again. A lesson may want to show
+/// just that, so its switchovers go ahead.
+pub(super) fn protect_old_primary(model: Model, old: &NodeName, switchover: Action) -> Action {
+    let inspections = model.node(old).and_then(Node::inspections);
+    let has_error = inspections.is_some_and(|inspections| !inspections.last.config_errors.is_empty());
+    if has_error && model.shared.script.is_none() {
+        Action::IfFilesAreValid(old.clone(), Box::new(switchover))
+    } else {
+        switchover
     }
 }
 

@@ -10,15 +10,15 @@
 use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{
-    Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RejoinMethod, RestoreCommand,
-    RuleCommand, ShellLine, SubscriptionCommand,
+    Command, HandoverCommand, MemberCommand, PatroniCommand, PowerAction, ProcessEffect, RestoreCommand, RuleCommand,
+    ShellLine, SubscriptionCommand,
 };
 use crate::cluster::failover::carried_rule;
 use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, rejoin};
+use crate::diagnosis::explanation::{Diagnosis, rebuild, rejoin};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
 use crate::diagnosis::health::RETRY_MS;
 use crate::vocabulary::text::shell_quote_if_needed;
@@ -55,7 +55,15 @@ impl Step {
 }
 
 impl Model<'_> {
-    /// The lab commands that `why` offers for this group, the most urgent first.
+    /// If there are two histories, the lab command that would keep the one that [`Self::advice`] discards.
+    pub fn other_repair_command(self) -> Option<Command> {
+        let choice = self.choice_of_history()?;
+        let findings = self.findings();
+        let finding = findings.iter().find(|finding| self.presents(&choice, finding))?;
+        self.diagnose(finding).other_repair?.lab_command
+    }
+
+    /// The lab commands that `why` advises for this group, the most urgent first. They all lead to the same history.
     pub fn advice(self) -> Vec<Command> {
         let mut findings = self.findings();
         findings.sort_by_key(|finding| self.rank_of_finding(finding));
@@ -119,6 +127,20 @@ impl Model<'_> {
             diagnosis.explanation.extend(step.warning);
             diagnosis.lab_command = Some(step.command.for_group(group));
         }
+        diagnosis
+            .lab_alternative
+            .take_if(|command| diagnosis.lab_command.as_ref() == Some(command));
+    }
+
+    /// A step towards keeping another server than the lab's primary, or what has to come before it. The prerequisites of
+    /// other commands protect that primary, so they only apply to a rejoin.
+    pub(super) fn valid_command_towards(self, command: Command) -> Option<Command> {
+        let command = if command.facts().is_rejoin() {
+            self.first_valid_step(Step::new(command))?.command
+        } else {
+            Some(command).filter(|command| !self.has_just_failed(command) && self.would_accept(command))?
+        };
+        Some(command.for_group(self.group_name.as_ref()))
     }
 
     /// What to run first on the way to `fix`; None if nothing would work now.
@@ -132,7 +154,7 @@ impl Model<'_> {
         (!is_in_progress && self.would_accept(&step.command)).then_some(step)
     }
 
-    fn has_just_failed(self, command: &Command) -> bool {
+    pub(super) fn has_just_failed(self, command: &Command) -> bool {
         let mut failures = self.failed_commands.iter();
         failures.any(|(at, failed)| failed == command && self.shared.now.ms_since(*at) < RETRY_AFTER_MS)
     }
@@ -159,7 +181,8 @@ impl Model<'_> {
             return Some(Step::new(HandoverCommand::Fence(node.name.clone())));
         }
 
-        let source = facts.names.get(1).unwrap_or(&primary.name);
+        let rival = self.rival_primaries().next().filter(|_| node.name == primary.name);
+        let source = facts.names.get(1).unwrap_or(&rival.unwrap_or(primary).name);
         let needs_link = facts.repoints || facts.is_rejoin();
         // The new connection goes through the relay, even if the current one doesn't.
         let [up, down] = self
@@ -211,6 +234,8 @@ impl Model<'_> {
             self.fix_for_unmet_rule(finding.node)
         } else if finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node {
             self.fix_for_lost_upstream(finding)
+        } else if finding.symptom == Symptom::NotReplaying && self.is_stuck_without_known_cause(finding) {
+            self.last_resort_for(finding)
         } else if finding.symptom.is_about_archive() {
             self.fix_for_archive(finding)
         } else {
@@ -241,18 +266,34 @@ impl Model<'_> {
             None => !self.removed_nodes.is_empty(),
         };
 
-        // After several promotions, an upstream may lack a file of a timeline that it was never on.
-        let is_stuck = has_unknown_error(finding) && self.timelines.len() > 2 && self.has_lasted(finding, RETRY_MS);
+        let is_stuck = self.is_stuck_without_known_cause(finding);
         if !is_lost && !is_stuck {
             return None;
         }
 
-        let can_repoint = self.can_follow(standby, primary) && !standby.follows(&primary.name);
-        Some(if can_repoint {
-            follow_step(standby, primary)
+        // After a promotion, an upstream may lack a file of a timeline that it was never on.
+        let may_move = is_lost || !self.primary_changes.is_empty();
+        if may_move && self.can_follow(standby, primary) && !standby.follows(&primary.name) {
+            Some(follow_step(standby, primary))
+        } else if is_lost {
+            Some(rejoin_step(&standby.name))
         } else {
-            rejoin_step(&standby.name)
-        })
+            self.last_resort_for(finding)
+        }
+    }
+
+    fn is_stuck_without_known_cause(self, finding: &Finding) -> bool {
+        let is_unexplained = has_unknown_error(finding) || finding.cause == Cause::Unknown;
+        is_unexplained && self.has_lasted(finding, self.shared.extended(RETRY_MS))
+    }
+
+    /// A standby that is stuck for no known reason can start over, unless it may have the only copy of some writes.
+    fn last_resort_for(self, finding: &Finding) -> Option<Step> {
+        let standby = finding.node;
+        // Then neither it nor the primary could read what they had received after that point.
+        let is_stuck_at_fork = finding.symptom == Symptom::NotReplaying && self.has_replayed_up_to_fork(standby);
+        let is_safe = standby.is_standby() && (is_stuck_at_fork || !self.may_have_writes_that_primary_lacks(standby));
+        is_safe.then(|| Step::with_warning(rejoin(&standby.name), "is the last resort, if nothing else helps"))
     }
 
     /// Repairs the archive after a split brain, or makes a gap in it irrelevant.
@@ -371,7 +412,7 @@ fn follow_step(standby: &Node, upstream: &Node) -> Step {
 }
 
 fn rejoin_step(node: &NodeName) -> Step {
-    Step::with_warning(rejoin(node), &format!("discards any rows that only {node} has"))
+    Step::new(rejoin(node))
 }
 
 /// Whether the lab's `archive_command` has failed because the archive has another file with that name. A container's log
@@ -406,12 +447,8 @@ fn fallback_for(failed: &Command) -> Option<Step> {
         return None;
     }
 
-    let rebuild = MemberCommand::Rejoin {
-        node: node.clone(),
-        method: Some(RejoinMethod::Rebuild),
-    };
     Some(Step::with_warning(
-        rebuild,
-        &format!("discards any rows that only {node} has, even if they can't be counted"),
+        rebuild(node),
+        "goes ahead even if the rows can't be counted",
     ))
 }

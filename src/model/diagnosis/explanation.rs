@@ -3,17 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{Command, MemberCommand, PowerAction, ShellLine};
-use crate::cluster::log::known_errors::standby_fixes::{REWIND, START_AS_STANDBY};
+use crate::cluster::command::{Command, MemberCommand, PowerAction, RejoinMethod, ShellLine};
+use crate::cluster::log::known_errors::standby_fixes::START_AS_STANDBY;
 use crate::cluster::log::known_errors::{KnownError, Remedy, START_SERVER};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{SHOW_MEMBERS, SHOW_SUBSCRIPTIONS, Symptom};
-use crate::cluster::work::ledger;
 use crate::commands::admit;
 use crate::diagnosis::findings::{Cause, Finding, Subject};
 use crate::diagnosis::health::{archive, commits, standbys, subscriptions};
 use crate::diagnosis::waits::explain_wait;
-use crate::vocabulary::text::{count_with_noun, joined};
+use crate::vocabulary::text::joined;
 use crate::{Model, Node, NodeName};
 
 /// One finding in words.
@@ -38,9 +37,21 @@ pub struct Diagnosis {
     /// The lab command that replaces a failed primary instead of repairing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lab_alternative: Option<Command>,
+    /// The second choice, if two servers each have a history and only one can be kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_repair: Option<OtherRepair>,
     /// What kind of step `fix` is.
     #[serde(skip)]
     pub remedy: Remedy,
+}
+
+/// The first step of the repair that keeps the other history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct OtherRepair {
+    /// The server whose writes survive.
+    pub keeps: NodeName,
+    pub fix: Vec<ShellLine>,
+    pub lab_command: Option<Command>,
 }
 
 impl Diagnosis {
@@ -62,6 +73,11 @@ impl Diagnosis {
         let commands = joined(self.lab_commands().map(|command| format!("`{command}`")), " or ");
         if !commands.is_empty() {
             text += &format!(" In the lab: {commands}.");
+        }
+        if let Some(other) = &self.other_repair
+            && let Some(command) = &other.lab_command
+        {
+            text += &format!(" To keep {} instead: `{command}`.", other.keeps);
         }
         text
     }
@@ -112,12 +128,13 @@ pub(crate) fn explained(cause: CauseName, explanation: impl Into<String>) -> Dia
     }
 }
 
-impl Model<'_> {
+impl<'a> Model<'a> {
     /// Puts a finding into words.
     pub fn diagnose(self, finding: &Finding) -> Diagnosis {
         let mut diagnosis = self.explain(finding);
         finding.symptom.word().clone_into(&mut diagnosis.state);
         diagnosis.summary = finding.summary();
+        self.point_at_current_primary(finding, &mut diagnosis);
         self.add_subscription_evidence(finding, &mut diagnosis);
         self.add_refused_backup(finding, &mut diagnosis);
         self.adapt_to_patroni(finding, &mut diagnosis);
@@ -126,16 +143,44 @@ impl Model<'_> {
             diagnosis.explanation +=
                 " Then run `pg_ctl start`. Until you do, this shows the error of the last attempt.";
         }
-        if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {
-            diagnosis.explanation += &self.warn_of_rebuild(finding.node);
-        }
         if diagnosis.inspect.is_empty() {
             let script = self.command_that_shows(finding);
             diagnosis.inspect.push(ShellLine::new(&finding.node.name, script));
         }
 
         self.choose_lab_commands(finding, &mut diagnosis);
+        self.say_what_is_discarded(finding, &mut diagnosis);
         diagnosis
+    }
+
+    /// Adds what the fix discards, and the other repair if that would keep it.
+    fn say_what_is_discarded(self, finding: &Finding, diagnosis: &mut Diagnosis) {
+        let node = finding.node;
+        let rebuilds_by_hand = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
+        let discarding = if rebuilds_by_hand {
+            Some(("The fix".to_owned(), node))
+        } else {
+            let rejoin = diagnosis.lab_command.as_ref();
+            rejoin.and_then(|command| Some((format!("`{command}`"), self.node_with_data_rejoined_by(command)?)))
+        };
+
+        match self.choice_of_history() {
+            Some(choice) if self.presents(&choice, finding) => self.present_choice(&choice, diagnosis),
+            Some(choice) if self.defer_to_choice(&choice, finding, diagnosis) => return,
+            _ => {
+                let discarded = discarding.map(|(action, node)| self.describe_discarded_writes(&action, node));
+                diagnosis.explanation.extend(discarded);
+            }
+        }
+        if rebuilds_by_hand {
+            diagnosis.explanation += &self.describe_saved_copy(node);
+        }
+    }
+
+    fn node_with_data_rejoined_by(self, command: &Command) -> Option<&'a Node> {
+        let facts = command.facts();
+        let name = facts.names.first().filter(|_| facts.is_rejoin())?;
+        self.group.node(name).filter(|node| node.has_sampled_data())
     }
 
     /// The running primary beside which this node would start as a second one.
@@ -165,7 +210,7 @@ impl Model<'_> {
             [only] if only.script == START_SERVER => diagnosis.fix.clear(),
             [.., last] if last.script == START_SERVER => START_AS_STANDBY.clone_into(&mut last.script),
             // Whoever has corrected its files will start it next.
-            [] if node.is_down() && diagnosis.remedy != Remedy::Rebuild => {}
+            [] if node.is_down() && diagnosis.remedy != Remedy::Rebuild && node.has_sampled_data() => {}
             _ => return,
         }
         diagnosis.explanation += &format!(
@@ -193,19 +238,10 @@ impl Model<'_> {
         }
     }
 
-    /// Says what a rebuild discards: with a count, if `verify` has read the node since its start.
-    fn warn_of_rebuild(self, node: &Node) -> String {
-        let verification = self.verification.as_ref().filter(|last| last.at >= node.state_since);
-        let discarded = match verification.and_then(|last| last.held.get(&node.name)) {
-            Some(held) => {
-                let writes = count_with_noun(ledger::count(held), "acknowledged write");
-                format!("{writes} that the primary doesn't have")
-            }
-            None => format!("any rows that only {} has", node.name),
-        };
-        let mut text = format!(" The fix discards {discarded}, so its shell commands save a copy first.");
+    fn describe_saved_copy(self, node: &Node) -> String {
+        let mut text = " The shell commands save a copy before they replace any data.".to_owned();
         if node.is_primary() && !self.archive.is_unused() {
-            text += " It also discards any WAL that this node hasn't archived, so first copy the segments that have a \
+            text += " A rebuilt primary also loses any WAL that it hasn't archived, so first copy the segments that have a \
                 .ready file in pg_wal/archive_status to the archive.";
         }
         if self.patroni.is_none() {
@@ -287,28 +323,6 @@ impl Model<'_> {
         explained(CauseName::ContainerRemoved, text).in_the_lab(Some(MemberCommand::Remove(name.clone())))
     }
 
-    /// Explains a server that ends or has ended without an error. A former primary must not simply be started.
-    fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Diagnosis {
-        let node = finding.node;
-        let name = &node.name;
-        match &self.primary {
-            _ if node.is_running() => explained(cause, how),
-            Some(primary) if primary != name && node.is_primary() && self.patroni.is_none() => {
-                let text = format!(
-                    "{how} {primary} is the primary now, so simply starting this node would give you \
-                    two primaries. Rewinding it removes its slots. If pg_rewind can't find the WAL that it needs, take a \
-                    new base backup instead, as `rejoin` does."
-                );
-                Diagnosis {
-                    fix: self.fill_commands(finding, REWIND, &self.values_of(finding)),
-                    remedy: Remedy::Rebuild,
-                    ..explained(cause, text).in_the_lab(Some(rejoin(name)))
-                }
-            }
-            _ => explained(cause, how).fixed_by(self, PowerAction::Start.command_for(name.clone())),
-        }
-    }
-
     /// Explains a finding whose cause is unknown: says what was observed, and where to look further.
     fn explain_symptom(self, finding: &Finding) -> Diagnosis {
         let node = finding.node;
@@ -344,5 +358,12 @@ pub(super) fn rejoin(node: &NodeName) -> MemberCommand {
     MemberCommand::Rejoin {
         node: node.clone(),
         method: None,
+    }
+}
+
+pub(super) fn rebuild(node: &NodeName) -> MemberCommand {
+    MemberCommand::Rejoin {
+        node: node.clone(),
+        method: Some(RejoinMethod::Rebuild),
     }
 }

@@ -14,6 +14,7 @@ mod coverage;
 mod differences;
 mod failover;
 mod fetching;
+mod restored_primary;
 mod retention;
 mod row_gaps;
 mod safeguards;
@@ -89,6 +90,7 @@ impl<'a> Model<'a> {
 
         // What the last sample showed says nothing about a server that doesn't answer.
         if answers {
+            self.check_restored_primary(node, &mut found);
             self.check_logins(node, &mut found);
             self.check_standby(node, &mut found);
             self.check_connections(node, &mut found);

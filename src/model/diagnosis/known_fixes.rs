@@ -9,7 +9,7 @@ use crate::cluster::log::known_errors::{
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
 use crate::cluster::nodes::sample::SlotRow;
-use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
+use crate::diagnosis::explanation::{Diagnosis, explained, rebuild, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::format_elapsed;
 use crate::vocabulary::terms::WalStatus;
@@ -138,22 +138,35 @@ impl<'a> Model<'a> {
                 upstream: self.source_of_changes(finding)?,
             }),
             LabFix::Rejoin => rejoin(&node).into(),
+            LabFix::Rebuild => rebuild(&node).into(),
             LabFix::Raise => NodeCommand::Raise(node).into(),
             LabFix::Reset => Command::RESET,
         })
     }
 
-    /// The node from which a node should get its changes. If a standby's settings lead to no running node of its group,
-    /// that is the primary.
+    /// The node from which a node should get its changes. If a standby's settings lead to no running node with the
+    /// primary's history, that is the primary.
     pub(super) fn source_of_changes(self, finding: &Finding) -> Option<NodeName> {
         if finding.subscription().is_some() {
             return finding.peer.cloned();
         }
 
+        // The lab's primary only gets a source if another server is to be kept.
+        if self.primary.as_ref() == Some(&finding.node.name) {
+            return finding.peer.cloned();
+        }
+
+        let is_on_primarys_side = |upstream: &&Node| {
+            let is_former_primary = upstream.is_primary() && self.primary.as_ref() != Some(&upstream.name);
+            !is_former_primary && !self.has_wal_that_primary_lacks(upstream)
+        };
         let upstream = if finding.cause == Cause::Circle {
             None
         } else {
-            self.upstream_of(finding.node)
+            finding
+                .peer
+                .and_then(|peer| self.node(peer))
+                .filter(is_on_primarys_side)
         };
         let mut candidates = upstream.into_iter().chain(self.primary_node());
         let source = candidates.find(|node| node.is_running() && node.name != finding.node.name)?;

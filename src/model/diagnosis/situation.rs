@@ -39,6 +39,8 @@ pub enum Situation {
     },
     /// There is a primary, but the clients only get errors.
     WritesFail,
+    /// The primary has started from older data, and this server has WAL that it has lost.
+    WentBack(NodeName),
     /// This failover has lost acknowledged writes. Without one, these are all that the primary lacks.
     LostWrites(Option<Failover>, Loss),
     /// This failover is not known to have lost an acknowledged write.
@@ -122,10 +124,11 @@ impl Situation {
             Self::NoPrimary(_) => 3,
             Self::Blocked { .. } => 4,
             Self::WritesFail => 5,
-            Self::LostWrites(..) => 6,
-            Self::FailedOver(..) => 7,
-            Self::Fault(_) => 8,
-            Self::Ok => 9,
+            Self::WentBack(_) => 6,
+            Self::LostWrites(..) => 7,
+            Self::FailedOver(..) => 8,
+            Self::Fault(_) => 9,
+            Self::Ok => 10,
         }
     }
 
@@ -135,6 +138,7 @@ impl Situation {
             | Self::NoPrimary(_)
             | Self::Blocked { .. }
             | Self::WritesFail
+            | Self::WentBack(_)
             | Self::LostWrites(..) => Severity::Suffering,
             Self::Stale(_) | Self::Fault(_) => Severity::AtRisk,
             Self::Resetting | Self::FailedOver(..) => Severity::Notice,
@@ -200,7 +204,10 @@ impl Model<'_> {
         if self.are_writes_failing() && !self.are_clients_moving() {
             return Some(Situation::WritesFail);
         }
-        self.recent_result()
+        match self.server_ahead_of_restored_primary() {
+            Some(ahead) if !self.shared.hides_faults() => Some(Situation::WentBack(ahead.name.clone())),
+            _ => self.recent_result(),
+        }
     }
 
     /// Whether neither the primary nor the server that the clients write to accepts writes.

@@ -94,7 +94,12 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
                 model.shared.record_dropped_tables(group, &inspection.dropped_tables);
             }
             if let Some(node) = model.group.node_mut(&name) {
-                node.record_inspection(model.shared.now, inspection);
+                node.record_inspection(model.shared.now, *inspection);
+            }
+        }
+        Observation::Node(name, NodeObservation::Directory(directory)) => {
+            if let Some(node) = model.group.node_mut(&name) {
+                node.directory_reading = Some((model.shared.now, directory));
             }
         }
         Observation::Node(name, NodeObservation::Log(lines)) => log_lines::on_log_lines(model, &name, lines),

@@ -295,6 +295,7 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
     Ok(ServerIdentity {
         system_identifier: column_value::<i64>(&row, 0)?.cast_unsigned(),
         start_epoch_us: column_value(&row, 1)?,
+        checkpoint: Lsn(column_value::<PgLsn>(&row, 7)?.into()),
         timeline: column_value::<Option<i32>>(&row, 2)?
             .map_or(0, i32::cast_unsigned)
             .max(received),
@@ -366,6 +367,7 @@ fn read_sample(
         wal,
         flushed: lsn_column(row, "flushed")?,
         start_epoch_us: identity.start_epoch_us,
+        checkpoint: (role == Role::Primary).then_some(identity.checkpoint),
         senders: senders.into_iter().flatten().collect(),
         slots: parse_array_column(row, "slots", |text| parse_slot_row(text, role, wal))?,
         settings: reading.settings.node.clone(),

@@ -178,6 +178,7 @@ impl PreparedStatements {
 pub(super) struct ServerIdentity {
     pub(super) system_identifier: u64,
     pub(super) start_epoch_us: i64,
+    pub(super) checkpoint: Lsn,
     /// The timeline by its files: of the last checkpoint, the one that recovery must at least reach, or that of the
     /// received WAL.
     pub(super) timeline: u32,

@@ -77,7 +77,8 @@ pub(super) fn parse_history_line(line: &str) -> Option<(u32, Lsn)> {
     Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
-pub(super) fn parse_backup_label(text: &str) -> DataCopy {
+/// Reads `backup_label`, or the same file after its renaming.
+pub fn parse_backup_label(text: &str) -> DataCopy {
     let field = |name: &str| {
         text.lines()
             .find_map(|line| line.strip_prefix(name))

@@ -165,6 +165,20 @@ fn finding_lines(finding: &Diagnosis, (mark, style): (&str, Style), width: usize
         ];
         lines.extend(prose::wrap_spans(&spans, width, 2));
     }
+
+    if let Some(other) = &finding.other_repair {
+        let mut spans = vec![Span::styled(format!("To keep {} instead: ", other.keeps), theme.strong)];
+        spans.extend(
+            other
+                .lab_command
+                .iter()
+                .map(|command| Span::styled(format!(":{command}"), theme.key)),
+        );
+        lines.extend(prose::wrap_spans(&spans, width, 2));
+        for command in &other.fix {
+            lines.extend(command_lines::render(Span::raw(""), command, width, theme));
+        }
+    }
     lines.push(Line::default());
     lines
 }

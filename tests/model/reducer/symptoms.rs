@@ -36,7 +36,7 @@ impl Lab {
     fn inspect(&mut self, node: &str, inspection: Inspection) {
         self.msg(Msg::Observed(Observation::Node(
             name(node),
-            NodeObservation::Inspected(inspection),
+            NodeObservation::Inspected(Box::new(inspection)),
         )));
     }
 

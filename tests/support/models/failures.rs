@@ -270,6 +270,11 @@ pub fn promoted() -> Lab {
         unreadable: Some("p is down".into()),
         ..NodeTally::default()
     };
+    // The ledger keeps each timeline's writes to itself, so they are filled in as a recording would have them.
+    let mut ledger = serde_json::to_value(&model.groups[0].ledger).unwrap();
+    ledger["timeline_writes"]["by_timeline"]["1"] = serde_json::to_value(only_on_s1()).unwrap();
+    model.groups[0].ledger = serde_json::from_value(ledger).unwrap();
+
     model.groups[0].primary_changes[0].counted = Some(CountedLoss {
         writes: not_on_s1(),
         ..CountedLoss::default()
@@ -303,6 +308,13 @@ fn not_on_s1() -> WriteIds {
         .collect()
 }
 
+/// The writes since the promotion.
+fn only_on_s1() -> WriteIds {
+    (1..=7)
+        .map(|client| (client, [(next(client) + 1, next(client) + 2)].into_iter().collect()))
+        .collect()
+}
+
 /// p runs again alongside s1, where the writer is: the 7 writes are there.
 pub fn split_brain() -> Lab {
     let mut model = promoted();
@@ -327,10 +339,11 @@ pub fn split_brain() -> Lab {
     (evaluated.unread, evaluated.stranded, evaluated.stranded_ids) = (vec![], 7, not_on_s1());
     evaluated.held = [(name("p"), not_on_s1())].into();
     let side = |only, acked_only| SplitBrainSide { only, acked_only };
-    let own: WriteIds = (1..=7)
-        .map(|client| (client, [(next(client) + 1, next(client) + 2)].into_iter().collect()))
-        .collect();
-    evaluated.sides = [(name("s1"), side(own, SINCE)), (name("p"), side(not_on_s1(), 7))].into();
+    evaluated.sides = [
+        (name("s1"), side(only_on_s1(), SINCE)),
+        (name("p"), side(not_on_s1(), 7)),
+    ]
+    .into();
     log(
         &mut model,
         191.5,

@@ -66,6 +66,7 @@ fn sample(role: Role, wal: u64) -> Sample {
         replay_paused: false,
         replay_age_us: standby.then_some(0),
         start_epoch_us: 0,
+        checkpoint: None,
         senders: Vec::new(),
         receiver: standby.then(|| receiver(1)),
         slots: Vec::new(),

@@ -69,6 +69,8 @@ pub enum Action {
         rule: Option<SyncRule>,
         standbys: Vec<NodeName>,
     },
+    /// Fails if an error in the node's configuration files would keep it from starting again. Otherwise runs the action.
+    IfFilesAreValid(NodeName, Box<Self>),
     Rejoin {
         node: NodeName,
         source: NodeName,

@@ -59,9 +59,21 @@ impl Group {
             return true;
         };
         let Some(own) = node.history else { return true };
+        if !self.has_own_system_identifier(node) {
+            return true;
+        }
 
         let is_position_final = node.is_responding() && node.is_standby();
         self.has_wal_that_primary_lacks(node) || (own != primary && !is_position_final)
+    }
+
+    /// Whether a standby's replay ends exactly where the primary's history leaves its own.
+    pub(crate) fn has_replayed_up_to_fork(&self, standby: &Node) -> bool {
+        let histories = standby
+            .history
+            .zip(self.primary_node().and_then(|primary| primary.history));
+        let fork = histories.and_then(|(own, primary)| self.fork_between(own, primary));
+        fork.is_some() && standby.sample.as_ref().is_some_and(|sample| sample.replayed == fork)
     }
 
     /// Where two histories part; None if they are the same, or that isn't known.

@@ -60,6 +60,8 @@ pub enum Remedy {
 pub enum LabFix {
     Follow,
     Rejoin,
+    /// A plain rejoin would fail, because it has to start the server to count its rows.
+    Rebuild,
     Raise,
     Reset,
 }

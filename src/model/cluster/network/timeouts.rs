@@ -195,6 +195,7 @@ mod tests {
             replay_paused: false,
             replay_age_us: None,
             start_epoch_us: 0,
+            checkpoint: None,
             senders: Vec::new(),
             receiver: None,
             slots: Vec::new(),

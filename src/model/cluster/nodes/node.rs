@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::archive::archiver::ArchiveActivity;
 use crate::cluster::log::logged_errors::LoggedErrors;
+use crate::cluster::nodes::data_directory::DataDirectory;
 use crate::cluster::nodes::lifecycle::UnaskedExit;
 use crate::cluster::nodes::progress::Progress;
 use crate::cluster::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
@@ -87,6 +88,9 @@ pub struct Node {
     pub changed_settings: BTreeMap<String, String>,
     /// The lines of its files that differ from the defaults, and when `files` last read them.
     pub files: Option<(Stamp, SqlResult)>,
+    /// When its data directory was last seen to change while it was down. Ask [`Node::data_directory`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) directory_reading: Option<(Stamp, DataDirectory)>,
     /// The last lines of its log.
     pub logs: VecDeque<LogEntry>,
     /// The errors in the log of its current run.
@@ -174,6 +178,7 @@ impl Node {
             phase: None,
             changed_settings: BTreeMap::new(),
             files: None,
+            directory_reading: None,
             logs: VecDeque::new(),
             errors: LoggedErrors::default(),
             progress: Progress::default(),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::archive::archiver::ArchiverSample;
 use crate::cluster::archive::listing::StoreListing;
 use crate::cluster::network::links::Traffic;
+use crate::cluster::nodes::data_directory::DataDirectory;
 use crate::cluster::nodes::inspection::Inspection;
 use crate::cluster::nodes::setup::Setup;
 use crate::cluster::patroni::observations::PatroniObservation;
@@ -191,6 +192,10 @@ pub struct Sample {
     pub replay_age_us: Option<i64>,
     /// When the server started, in microseconds since 1970: a change shows a restart.
     pub start_epoch_us: i64,
+    /// Primary: the position of its last checkpoint when the lab connected. Right after a start, that is where it
+    /// continued to write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<Lsn>,
     /// The WAL senders of this server.
     pub senders: Vec<SenderRow>,
     /// The WAL receiver, on a standby that has one.
@@ -339,9 +344,11 @@ pub enum NodeObservation {
     /// Sessions that have waited long for a lock; None if there are none.
     Locked(Option<LockWait>),
     /// What its processes wait for. An empty inspection is sent only once.
-    Inspected(Inspection),
+    Inspected(Box<Inspection>),
     /// It answers samples, but could not be inspected for this reason.
     InspectionFailed(String),
+    /// What the data directory of its stopped server holds. It is sent again whenever that changes.
+    Directory(DataDirectory),
     /// New lines in the server's log.
     Log(Vec<LogLine>),
     /// It reached its memory limit, in megabytes, and the kernel killed one of its processes.

@@ -123,6 +123,15 @@ symptoms! {
         inspect: SHOW_TIMELINE,
         when: "it is accepting writes, and so is the lab's primary",
     }
+    WentBack = "went back" {
+        level: Problem,
+        questions: &[Replay],
+        grace_ms: 0,
+        summary: "{node} has gone back in time",
+        end: None,
+        inspect: SHOW_TIMELINE,
+        when: "the primary has started from older data, such as a backup, and another server still has the WAL that it has lost",
+    }
     Diverged = "diverged" {
         level: Problem,
         questions: &[Replay],

@@ -279,7 +279,11 @@ impl CommandHandler for ManagedCommand {
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
-        Ok(Started::Work(Action::Patroni(self.action(model.view())?)))
+        let action = Action::Patroni(self.action(model.view())?);
+        Ok(Started::Work(match (self, &model.primary) {
+            (Self::Switchover(_), Some(old)) => role_changes::protect_old_primary(model.view(), old, action),
+            _ => action,
+        }))
     }
 
     fn prepare_operation(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {

@@ -199,7 +199,7 @@ impl<'a> Model<'a> {
             let command = Command::from(rejoin(name));
             let text = format!(
                 "The standby {name} can't use this slot any more. `{command}` gives it a new slot, and may replace its data \
-                 with a new base backup, which discards any rows that only {name} has."
+                 with a new base backup."
             );
             (command, text)
         };

@@ -67,6 +67,10 @@ impl<'a> Model<'a> {
 
     /// The problem of a standby that gets no WAL from its upstream.
     fn stream_problem(self, node: &'a Node) -> Option<(Symptom, Cause<'a>)> {
+        if let Some(problem) = self.problem_with_restored_primary(node) {
+            return Some(problem);
+        }
+
         let error = node.errors.last(Activity::Streaming);
         if self.has_diverged(node) {
             let cause = self.command_changing(node).map_or(Cause::OwnHistory, Cause::Command);
@@ -286,7 +290,7 @@ impl<'a> Model<'a> {
     }
 
     /// Adds the fix that makes a standby stream from its source.
-    pub(super) fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
+    pub(in crate::diagnosis) fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
         let standby = finding.node.name.clone();
         let follow = self
             .source_of_changes(finding)
@@ -302,7 +306,10 @@ impl<'a> Model<'a> {
     pub(in crate::diagnosis) fn explain_history(self, finding: &Finding) -> Diagnosis {
         let name = &finding.node.name;
         let Some(source) = self.source_of_changes(finding) else {
-            return explained(CauseName::OwnHistory, format!("{name}'s history has diverged."));
+            return explained(
+                CauseName::OwnHistory,
+                format!("{name}'s history has diverged from the primary's."),
+            );
         };
 
         let why = if finding.symptom == Symptom::SecondPrimary {
@@ -310,7 +317,7 @@ impl<'a> Model<'a> {
         } else {
             wording::describe_divergence(self, name, &source)
         };
-        let mut text = format!("{why}. As a standby of {source}, {name} will lose the rows that only it has.");
+        let mut text = format!("{why}.");
 
         // `pg_rewind` takes two histories with one timeline number for the same.
         let mut commands = standby_fixes::REBUILD.to_vec();

@@ -39,6 +39,19 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     steps
 }
 
+/// The node that one of these keys acts on, if it can do nothing with the selected one. Where `why` offers two repairs,
+/// the key line only shows the one that keeps the most, but the keys of both work.
+pub(crate) fn node_for_keys<'a>(model: Model<'a>, keys: &[Key]) -> Option<&'a NodeName> {
+    if model.shared.script.is_some() {
+        return None;
+    }
+
+    let other = model.other_repair_command();
+    let other = other.and_then(|command| repair_step(model, &command));
+    let mut steps = next_steps(model).into_iter().chain(other);
+    steps.find(|step| keys.contains(&step.key))?.node
+}
+
 /// None if the command has no key. The key line then offers `Y`, which shows the command.
 fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> {
     let (_, command) = command.split_group();

@@ -42,6 +42,9 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
         Situation::SplitBrain(_) => Some("Only one server's writes can be kept.".to_owned()),
         Situation::NoPrimary(_) => explain_finding(situation, model).or_else(|| describe_way_out(model)),
         Situation::Blocked { .. } => commits::describe_outlook(model, false).map(with_full_stop),
+        Situation::WentBack(ahead) => Some(format!(
+            "{ahead} may have writes that it has lost. `why` shows the repairs."
+        )),
         Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
         Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
         Situation::FailedOver(failover, _) => describe_unlogged_tables(model)

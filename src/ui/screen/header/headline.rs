@@ -78,6 +78,11 @@ impl Headline {
                     brief,
                 )
             }
+            Situation::WentBack(_) => {
+                let primary = model.primary.as_ref().map_or("the primary", NodeName::as_str);
+                let text = format!("{primary} has gone back in time");
+                Self::new("✖ OLD DATA:", [text.clone()], text)
+            }
             Situation::LostWrites(Some(failover), loss) => failed_over("✖", failover, *loss),
             Situation::LostWrites(None, loss) => {
                 let [long, short] = describe_loss(*loss).unwrap_or_default();

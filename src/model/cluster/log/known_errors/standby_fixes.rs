@@ -39,6 +39,15 @@ const SET_SOURCE_IN_SAVED_SETTINGS: Line = (
     r#"printf '%s\n' "primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" "primary_slot_name = '{own_slot}'" >> ~/own_conf/postgresql.auto.conf"#,
 );
 
+const COPY_WITH_SOURCES_SETTINGS: Line = (
+    Own,
+    r#"pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d application_name={node} -D $PGDATA -R -c fast -S {own_slot} && echo "cluster_name = '{node}'" >> $PGDATA/postgresql.auto.conf"#,
+);
+const DROP_UNUSED_SLOTS: Line = (
+    Own,
+    r#"psql -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active""#,
+);
+
 /// The lab's replication role has its password in `~/.pgpass`. Slot synchronization needs a `dbname`.
 pub const REPOINT: &[Line] = &[(
     Own,
@@ -69,11 +78,27 @@ pub const REPLACE_CLUSTER: &[Line] = &[
     CREATE_SLOT,
     STOP,
     SET_DATA_ASIDE,
+    COPY_WITH_SOURCES_SETTINGS,
+    (Own, START_AS_STANDBY),
+];
+
+pub const COPY_INTO_EMPTY: &[Line] = &[
+    DROP_LOST_SLOT,
+    CREATE_SLOT,
+    COPY_WITH_SOURCES_SETTINGS,
+    (Own, START_AS_STANDBY),
+];
+
+/// For a stopped server that can follow its source, but may have that one's settings, as after `pg_rewind`.
+pub const START_COPY_AS_STANDBY: &[Line] = &[
+    DROP_LOST_SLOT,
+    CREATE_SLOT,
     (
         Own,
-        r#"pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d application_name={node} -D $PGDATA -R -c fast -S {own_slot} && echo "cluster_name = '{node}'" >> $PGDATA/postgresql.auto.conf"#,
+        r#"printf '%s\n' "primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" "primary_slot_name = '{own_slot}'" "cluster_name = '{node}'" >> $PGDATA/postgresql.auto.conf && touch $PGDATA/standby.signal"#,
     ),
     (Own, START_AS_STANDBY),
+    DROP_UNUSED_SLOTS,
 ];
 
 /// For a former primary that is down. A rewind removes its slots, but if there is nothing to rewind, they remain.
@@ -88,8 +113,5 @@ pub const REWIND: &[Line] = &[
         r#"cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && pg_rewind -D $PGDATA -R --source-server "host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres" && cp ~/own_conf/* $PGDATA"#,
     ),
     (Own, START_AS_STANDBY),
-    (
-        Own,
-        r#"psql -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active""#,
-    ),
+    DROP_UNUSED_SLOTS,
 ];

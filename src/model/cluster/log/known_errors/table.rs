@@ -512,7 +512,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         }),
         remedy: Remedy::Rebuild,
         commands: REBUILD,
-        lab_command: REJOIN,
+        lab_command: Some(LabFix::Rebuild),
         ..RUNNING
     },
 

@@ -16,6 +16,8 @@ pub(super) fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setu
     let is_new_copy = previous
         .and_then(|old| old.setup.as_ref())
         .is_some_and(|old| old.copy != setup.copy);
+    let sample = model.node(name).and_then(|node| node.sample.as_ref());
+    let is_new_copy = is_new_copy || sample.zip(previous).is_some_and(|(new, old)| has_gone_back(new, old));
     let is_history_unknown = model.node(name).is_some_and(|node| node.history.is_none());
     let is_copied = (is_new_copy || is_history_unknown) && !is_being_changed(model.view(), name);
     if is_copied {
@@ -27,7 +29,7 @@ pub(super) fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setu
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
         return;
     };
-    let Some(timeline) = node.sample.as_ref().map(|s| s.timeline) else {
+    let Some((timeline, checkpoint)) = node.sample.as_ref().map(|s| (s.timeline, s.checkpoint)) else {
         return;
     };
 
@@ -73,8 +75,16 @@ pub(super) fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setu
     if began_timeline {
         promotion::start_timeline(model, name, timeline, previous.map(|old| old.timeline), setup.fork);
     } else {
-        branch_history(model, name, as_standby.map(|old| old.wal), is_copied);
+        branch_history(model, name, checkpoint.or(as_standby.map(|old| old.wal)), is_copied);
     }
+}
+
+/// Whether a primary has restarted from files that are older than what it had flushed. A copy of a stopped server has no
+/// backup label that would show that.
+fn has_gone_back(sample: &Sample, previous: &Sample) -> bool {
+    let has_restarted = sample.start_epoch_us != previous.start_epoch_us;
+    let is_earlier = sample.checkpoint.is_some_and(|start| Some(start) < previous.flushed);
+    has_restarted && previous.role == Role::Primary && sample.timeline <= previous.timeline && is_earlier
 }
 
 /// Gives a history of its own to a primary that has begun no timeline, although it writes on another node's or on a copy
@@ -124,7 +134,8 @@ pub(super) fn follow_branch(model: &mut ModelMut, name: &NodeName, previous: Opt
     }
 }
 
-/// A copy has the history of the server that it follows, else of the primary, up to its own timeline.
+/// A copy has the history of the server that it follows, else of the primary, up to its own timeline. That may be its own
+/// earlier history, if the primary itself was restored.
 fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
@@ -134,7 +145,8 @@ fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) 
         .into_iter()
         .chain(model.primary_node())
         .chain(model.rival_primaries());
-    let Some(source) = others.into_iter().find(|n| n.name != *name && n.history.is_some()) else {
+    let is_source = |other: &&Node| other.name != *name || model.shared.rules.notices_restored_primaries();
+    let Some(source) = others.filter(is_source).find(|other| other.history.is_some()) else {
         return;
     };
 

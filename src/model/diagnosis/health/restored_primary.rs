@@ -1,0 +1,58 @@
+//! Has the primary gone back in time, so that its standbys have WAL that it lacks?
+
+use crate::cluster::cause_name::CauseName;
+use crate::cluster::log::known_errors::Remedy;
+use crate::cluster::log::known_errors::standby_fixes::REBUILD;
+use crate::cluster::symptom::Symptom;
+use crate::diagnosis::explanation::{explained, rejoin};
+use crate::diagnosis::findings::{Cause, Finding};
+use crate::{Model, Node};
+
+impl<'a> Model<'a> {
+    /// Its fix is the one that keeps the primary. `kept_history` adds the other, and decides which comes first.
+    pub(super) fn check_restored_primary(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        if self.primary.as_ref() != Some(&node.name) {
+            return;
+        }
+        let Some(ahead) = self.server_ahead_of_restored_primary() else {
+            return;
+        };
+
+        let text = format!(
+            "It has started from older data, such as a restored backup. {} still has WAL from after that point, and so \
+             can't follow it.",
+            ahead.name
+        );
+        let fork = self.primary_changes.last().and_then(|change| change.fork);
+        let evidence = fork.zip(ahead.sample.as_ref()).map(|(fork, sample)| {
+            format!(
+                "{} continued from {fork}, but {} has WAL up to {}",
+                node.name, ahead.name, sample.wal
+            )
+        });
+
+        let to_rebuild = Finding::new(ahead, Symptom::Diverged, Cause::OwnHistory);
+        let mut diagnosis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
+        diagnosis.fix = self.fill_commands(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
+        diagnosis.remedy = Remedy::Rebuild;
+        let diagnosis = diagnosis.in_the_lab(Some(rejoin(&ahead.name)));
+        found.push(Finding::new(node, Symptom::WentBack, diagnosis.into()));
+    }
+
+    /// The problem of a standby that is ahead of such a primary. Whatever it logs is only a consequence.
+    pub(super) fn problem_with_restored_primary(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
+        self.server_ahead_of_restored_primary()?;
+        let primary = self
+            .primary
+            .as_ref()
+            .filter(|_| self.has_wal_that_primary_lacks(node))?;
+        let text = format!(
+            "{primary} has gone back in time, and {} may have writes that it lacks. `why {primary}` shows the repairs.",
+            node.name
+        );
+        Some((
+            Symptom::NotConnected,
+            explained(CauseName::PrimaryWentBack, text).into(),
+        ))
+    }
+}
