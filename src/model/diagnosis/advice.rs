@@ -127,9 +127,11 @@ impl Model<'_> {
             diagnosis.explanation.extend(step.warning);
             diagnosis.lab_command = Some(step.command.for_group(group));
         }
+
+        let would_crash = self.members().any(|node| self.is_overwritten(node));
         diagnosis
             .lab_alternative
-            .take_if(|command| diagnosis.lab_command.as_ref() == Some(command));
+            .take_if(|command| would_crash || diagnosis.lab_command.as_ref() == Some(command));
     }
 
     /// A step towards keeping another server than the lab's primary, or what has to come before it. The prerequisites of

@@ -155,7 +155,9 @@ impl<'a> Model<'a> {
 
     /// Adds what the fix discards, and the other repair if that would keep it.
     fn say_what_is_discarded(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        let node = finding.node;
+        // The fix for a primary that has gone back rebuilds the server that is ahead of it.
+        let ahead = finding.peer.filter(|_| finding.symptom == Symptom::WentBack);
+        let node = ahead.and_then(|name| self.node(name)).unwrap_or(finding.node);
         let rebuilds_by_hand = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
         let discarding = if rebuilds_by_hand {
             Some(("The fix".to_owned(), node))

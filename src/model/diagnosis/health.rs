@@ -14,7 +14,7 @@ mod coverage;
 mod differences;
 mod failover;
 mod fetching;
-mod restored_primary;
+pub(super) mod restored_primary;
 mod retention;
 mod row_gaps;
 mod safeguards;

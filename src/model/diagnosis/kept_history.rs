@@ -11,13 +11,14 @@
 //! 500 rows on s1, it would be `fence p`.
 
 use crate::cluster::command::{Command, HandoverCommand, PowerAction, ShellLine};
-use crate::cluster::failover::primary_change::ChangeKind;
+use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::log::known_errors::{Remedy, START_SERVER};
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, OtherRepair, rejoin};
 use crate::diagnosis::findings::{Cause, Finding, Subject};
+use crate::diagnosis::health::restored_primary::dump_rows;
 use crate::diagnosis::own_writes::OwnWrites;
 use crate::vocabulary::terms::Stream;
 use crate::{Model, Node};
@@ -36,21 +37,53 @@ pub(super) struct Choice<'a> {
 impl<'a> Model<'a> {
     /// The server with the most WAL that the primary had before it went back in time, and no longer has.
     pub(crate) fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
-        let change = self
-            .primary_changes
-            .last()
-            .filter(|change| change.kind == ChangeKind::Resumed)?;
-        let (old, new) = change.old_history.zip(change.history)?;
+        let change = self.primary_changes.last()?;
         // Patroni decides by itself which history survives.
         if self.patroni.is_some() || !self.shared.rules.notices_restored_primaries() {
             return None;
         }
 
+        let ahead = self.other_holders().filter(|node| self.has_wal_undone_by(change, node));
+        ahead.max_by_key(|node| (!self.is_overwritten(node), position(node), node.is_responding()))
+    }
+
+    /// Whether this change was a restart from older data, and the node has some of the WAL that it has undone.
+    fn has_wal_undone_by(self, change: &PrimaryChange, node: &Node) -> bool {
+        let Some((old, new)) = change.old_history.zip(change.history) else {
+            return false;
+        };
         let was_undone = |timeline: usize| self.reach_of_history(old, timeline) > self.reach_of_history(new, timeline);
-        let ahead = self
-            .other_holders()
-            .filter(|node| self.timelines_beyond(node, new).any(was_undone));
-        ahead.max_by_key(|node| (position(node), node.is_responding()))
+        change.kind == ChangeKind::Resumed && self.timelines_beyond(node, new).any(was_undone)
+    }
+
+    /// Whether `server` continues from a restore that has undone some of the WAL that `other` has.
+    fn was_restored_behind(self, server: &Node, other: &Node) -> bool {
+        let ancestry = server
+            .history
+            .map(|own| self.timeline_ancestry(own))
+            .unwrap_or_default();
+        self.primary_changes.iter().any(|change| {
+            change.history.is_some_and(|history| ancestry.contains(&history)) && self.has_wal_undone_by(change, other)
+        })
+    }
+
+    /// Whether a standby has streamed a restored primary's new WAL over the end of its own, which happens if the timeline
+    /// number is the same. It can still be queried, but it crashes if it is promoted, and loses its rows if it restarts.
+    pub(super) fn is_overwritten(self, standby: &Node) -> bool {
+        let primary = self.primary_node().filter(|primary| standby.follows(&primary.name));
+        let Some((own, theirs)) = standby
+            .sample
+            .as_ref()
+            .zip(primary.and_then(|node| node.sample.as_ref()))
+        else {
+            return false;
+        };
+        let is_ahead = self
+            .primary_changes
+            .last()
+            .is_some_and(|change| self.has_wal_undone_by(change, standby));
+        let has_received_more = own.replayed.is_some_and(|end| end < own.wal && end < theirs.wal);
+        is_ahead && has_received_more && own.timeline == theirs.timeline
     }
 
     /// The members besides the primary that still have the data of their last sample, the last one first.
@@ -71,7 +104,7 @@ impl<'a> Model<'a> {
             is_after_restore: false,
         };
         if let Some(challenger) = self.server_ahead_of_restored_primary() {
-            return Some(Choice {
+            return (!self.is_overwritten(challenger)).then(|| Choice {
                 is_after_restore: true,
                 ..with(challenger)
             });
@@ -113,6 +146,9 @@ impl<'a> Model<'a> {
             Some("because the primary's own data is gone")
         } else if choice.is_after_restore && theirs.counted.is_none() {
             Some("because the restore has undone committed writes")
+        } else if theirs.counted.is_none() && self.was_restored_behind(choice.challenger, choice.primary) {
+            // Otherwise the advice would turn back after its own failover.
+            None
         } else if theirs.writes > ours.writes {
             Some(if theirs.counted.is_some() {
                 "which has more of them"
@@ -144,8 +180,9 @@ impl<'a> Model<'a> {
         }
 
         // An election chooses the standby with the most WAL, and repoints the others.
-        let is_on_new_history = |node: &Node| node.is_standby() && node.history == primary.history;
-        let can_elect = choice.is_after_restore && challenger.is_responding() && !self.members().any(is_on_new_history);
+        let is_unfit =
+            |node: &Node| node.is_standby() && (node.history == primary.history || self.is_overwritten(node));
+        let can_elect = choice.is_after_restore && challenger.is_responding() && !self.members().any(is_unfit);
         let failover = can_elect.then(|| HandoverCommand::Failover { allow_loss: false }.into());
 
         let step = if self.detector.auto.is_some() {
@@ -193,7 +230,8 @@ impl<'a> Model<'a> {
             let promote = challenger
                 .is_standby()
                 .then(|| ShellLine::new(&challenger.name, "pg_ctl promote"));
-            [stop, start, promote].into_iter().flatten().collect()
+            let dump = (choice.is_after_restore && challenger.is_responding()).then(|| dump_rows(challenger));
+            [stop, start, dump, promote].into_iter().flatten().collect()
         };
         OtherRepair {
             keeps: challenger.name.clone(),
@@ -226,6 +264,13 @@ impl<'a> Model<'a> {
         };
         let mut costs = [cost(primary, theirs, challenger), cost(challenger, ours, primary)];
         let mut other = self.repair_keeping_challenger(choice);
+        if primary.is_down() && challenger.accepts_writes() && diagnosis.lab_command.is_none() {
+            diagnosis.fix = vec![
+                ShellLine::new(&challenger.name, "pg_ctl stop"),
+                ShellLine::new(&primary.name, START_SERVER),
+            ];
+            diagnosis.lab_command = self.valid_command_towards(PowerAction::Stop.command_for(challenger.name.clone()));
+        }
 
         let first = if let Some(why) = self.why_challenger_comes_first(choice) {
             costs.reverse();

@@ -160,7 +160,7 @@ impl<'a> Model<'a> {
             let is_former_primary = upstream.is_primary() && self.primary.as_ref() != Some(&upstream.name);
             !is_former_primary && !self.has_wal_that_primary_lacks(upstream)
         };
-        let upstream = if finding.cause == Cause::Circle {
+        let upstream = if finding.cause == Cause::Circle || self.has_wal_that_primary_lacks(finding.node) {
             None
         } else {
             finding

@@ -56,6 +56,13 @@ impl Model<'_> {
                 "It is set to follow {}, but the primary is {name} now, so it gets none of the writes made there.",
                 former.name
             )
+        } else if let Some(upstream) = upstream.filter(|upstream| upstream.follows(&standby.name))
+            && finding.cause != Cause::Circle
+        {
+            format!(
+                "It is set to follow {}, which is set to follow it, but the primary is {name}.",
+                upstream.name
+            )
         } else if let Some(upstream) = upstream
             && usual.remedy == Remedy::Rebuild
             && !self.primary_changes.is_empty()

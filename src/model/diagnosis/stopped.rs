@@ -102,6 +102,8 @@ impl Model<'_> {
 
         let mut text = if has_signal == Some(true) {
             format!("It has standby.signal, but it can't follow {primary}, because it has WAL from after their fork.")
+        } else if self.primary_node().is_some_and(Node::is_down) {
+            format!("{primary} is the primary now, although it is down.")
         } else {
             format!("{primary} is the primary now, so simply starting this node would give you two primaries.")
         };
@@ -127,10 +129,11 @@ impl Model<'_> {
         if node.setup().is_some_and(|setup| setup.lacks_hint_logging) {
             return Some("pg_rewind would refuse it, because it has neither wal_log_hints nor checksums".to_owned());
         }
-        let clash = self.history_pair(&node.name, source).describe_timeline_id_clash();
+        let pair = self.history_pair(&node.name, source);
+        let has_clash = pair.describe_timeline_id_clash().is_some() || pair.branch_before_fork().is_some();
         let is_on_same_number = node.sample.as_ref()?.timeline == self.node(source)?.sample.as_ref()?.timeline;
-        (clash.is_some() || is_on_same_number)
-            .then(|| "pg_rewind would find no fork, because both histories use the same timeline number".to_owned())
+        (has_clash || is_on_same_number)
+            .then(|| "pg_rewind would miss their fork, because both histories use the same timeline number".to_owned())
     }
 }
 

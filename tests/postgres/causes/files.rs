@@ -166,6 +166,7 @@ const RESPELT_VALUES: &str = "\
     FROM pg_settings WHERE context NOT IN ('postmaster', 'internal') AND vartype <> 'string' AND source <> 'override'";
 
 async fn no_reloaded_setting_gets_a_warning(mut harness: Harness) {
+    harness.listen();
     let mut count = 0;
     for values in [RESPELT_VALUES.to_owned(), format!("VALUES {REWRITTEN_VALUES}")] {
         let query = format!("SELECT format('%s = %L', name, value) FROM ({values}) v (name, value)");

@@ -65,6 +65,10 @@ cases! {
     signal_without_a_rewind, signal_without_a_rewind_by_hand:
         &["cut p | s1 s2", "sql p CHECKPOINT", "kill p", "failover", "heal", "write 30", "shell p touch $PGDATA/standby.signal",
             "advises rm $PGDATA/standby.signal"];
+    copy_of_an_orphaned_standby, copy_of_an_orphaned_standby_by_hand: &[
+        "kill p", PROMOTE, "write 30",
+        "shell p rm -r $PGDATA/* && pg_basebackup -h $S2_HOST -p $S2_PORT -D $PGDATA -R -c fast && echo cluster_name = p >> $PGDATA/postgresql.auto.conf && pg_ctl start",
+    ];
     emptied_standby, emptied_standby_by_hand: &["write 30", "shell s1 pg_ctl stop && rm -r $PGDATA/*", "advises rejoin s1"];
     standby_without_its_signal, standby_without_its_signal_by_hand:
         &["write 30", "shell s1 pg_ctl stop && rm $PGDATA/standby.signal", "advises rejoin s1"];
@@ -72,6 +76,9 @@ cases! {
 
 everywhere! { WriterPlan::default();
     restored_primary_gets_the_finding_and_both_repairs;
+    overwritten_standby_is_dumped_and_not_promoted [in_docker_18: Extended];
+    advice_does_not_turn_back_after_its_own_failover;
+    standby_is_not_rewound_to_the_wrong_fork;
     accidental_promotion_offers_to_rebuild_either_side;
     stopped_primary_with_older_data_is_not_started;
     standby_that_is_stuck_after_deleted_wal_gets_a_next_step;
@@ -184,21 +191,18 @@ async fn until_more_writes(harness: &mut Harness, node: &str, more: u32) {
 async fn restored_primary_gets_the_finding_and_both_repairs(mut harness: Harness) {
     harness.command(TAKE_BACKUP).await;
     until_more_writes(&mut harness, "s1", 20).await;
-    play(&mut harness, run(&[PUT_BACK, "start p"])).await;
+    // The cut keeps p's new WAL from overwriting that of the standbys.
+    play(&mut harness, run(&[PUT_BACK, "cut p | s1 s2", "start p"])).await;
     let offers_both = |lab: &Lab| {
         let found = problems(lab, "p").pop()?;
-        (commands_of(&found) == ["failover", "rejoin s1"] || commands_of(&found) == ["failover", "rejoin s2"])
-            .then_some(found)
+        (commands_of(&found) == ["failover", "heal"]).then_some(found)
     };
     let diagnosis = harness.until_lab("both repairs", offers_both).await;
     assert_eq!(diagnosis.state, Symptom::WentBack.word());
     harness
         .until_true("the state", |model| matches!(model.situation(), Situation::WentBack(_)))
         .await;
-    for standby in ["s1", "s2"] {
-        let found = problems(&harness.session.lab, standby).remove(0);
-        assert_eq!((found.fix, found.lab_command), (Vec::new(), None));
-    }
+    assert_eq!(harness.model().advice()[0].to_string(), "failover");
 
     // A count shows that the primary has gained more than it has lost.
     until_more_writes(&mut harness, "p", 150).await;
@@ -210,6 +214,63 @@ async fn restored_primary_gets_the_finding_and_both_repairs(mut harness: Harness
 
     follow_advice(&mut harness, Means::Lab).await;
     assert_eq!(harness.model().primary, Some(name("p")));
+    harness.close().await;
+}
+
+/// p is restored from a copy that lacks the table `mine`, and gets more writes than it has lost. Its new WAL only reaches
+/// the standbys if the link isn't cut.
+async fn restore_and_overtake(harness: &mut Harness, is_cut: bool) {
+    play(
+        harness,
+        run(&[TAKE_COLD_COPY, "sql p CREATE TABLE public.mine AS SELECT 1"]),
+    )
+    .await;
+    for standby in ["s1", "s2"] {
+        let has_table = "SELECT to_regclass('public.mine') IS NOT NULL";
+        harness.until_psql(standby, has_table, "t").await;
+    }
+    harness.command(PUT_BACK).await;
+    if is_cut {
+        harness.command("cut p | s1 s2").await;
+    }
+    play(harness, run(&["start p", "write 2000"])).await;
+    until_more_writes(harness, "p", 100).await;
+}
+
+async fn overwritten_standby_is_dumped_and_not_promoted(mut harness: Harness) {
+    restore_and_overtake(&mut harness, false).await;
+    let has_one_repair = |lab: &Lab| problems(lab, "p").pop().filter(|found| found.other_repair.is_none());
+    let diagnosis = harness.until_lab("one repair", has_one_repair).await;
+    assert_eq!(diagnosis.state, Symptom::WentBack.word());
+
+    follow_advice(&mut harness, Means::Shell).await;
+    assert_eq!(harness.model().primary, Some(name("p")));
+    harness.command("shell s1 grep -q 'TABLE public.mine' ~/dump.*").await;
+    harness.close().await;
+}
+
+async fn advice_does_not_turn_back_after_its_own_failover(mut harness: Harness) {
+    restore_and_overtake(&mut harness, true).await;
+    play(&mut harness, run(&["failover", "heal"])).await;
+    follow_advice(&mut harness, Means::Lab).await;
+    for node in NODES {
+        harness.until_psql(node, "TABLE public.mine", "1").await;
+    }
+    harness.close().await;
+}
+
+async fn standby_is_not_rewound_to_the_wrong_fork(mut harness: Harness) {
+    restore_and_overtake(&mut harness, true).await;
+    play(
+        &mut harness,
+        run(&["stop s2", "failover", "heal", "stop s1", "start p", "rejoin s1"]),
+    )
+    .await;
+    let has_table = "SELECT to_regclass('public.mine') IS NOT NULL";
+    assert_eq!(harness.psql("s1", has_table).await, "f");
+    harness
+        .command("shell s1 grep -q 'METHOD: streamed' $PGDATA/backup_label.old")
+        .await;
     harness.close().await;
 }
 

@@ -94,8 +94,6 @@ cases! {
         run(&["shell p sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl reload"]);
     pg_hba_conf_that_a_reload_has_refused [in_docker_18: Extended]: ("p", Symptom::ConfigError, "config-error"),
         run(&["shell p echo 'host all app 10.0.0.0/8 scram-sha256' >> $PGDATA/pg_hba.conf; pg_ctl reload"]);
-    cascade_below_a_standby_that_is_cut_off: ("s2", Symptom::NotConnected, "upstream-cut-off"),
-        run(&["follow s2 s1", "shell s1 psql -c \"ALTER SYSTEM SET primary_slot_name = 'other'\"; pg_ctl reload"]);
     standby_follows_the_old_primary [as_processes: Short]: ("s2", Symptom::FollowsRival, "upstream-is-rival"),
         run(&["kill p", "promote s1", "start p"]);
     edit_is_not_reloaded [as_processes: Short]: ("p", Symptom::NotInForce, "not-reloaded"),
@@ -622,6 +620,19 @@ everywhere! { WriterPlan::default();
     emptied_standby_is_repaired_by_the_advice;
     emptied_standby_that_has_stopped_streaming_is_repaired_by_the_advice;
     diverged_standby_of_a_rival_is_not_reported_as_streaming;
+    cascade_below_a_standby_that_is_cut_off;
+}
+
+async fn cascade_below_a_standby_that_is_cut_off(mut harness: Harness) {
+    harness.command("follow s2 s1").await;
+    play(&mut harness, reload("s1", "primary_slot_name = 'other'")).await;
+    let below = until_cause(&mut harness, "s2", "upstream-cut-off").await;
+    assert_eq!((below.fix, below.lab_command), (Vec::new(), None));
+
+    let above = until_cause(&mut harness, "s1", "slot-missing").await;
+    type_in(&mut harness, &above.fix).await;
+    until_healthy(&mut harness, "s2").await;
+    harness.close().await;
 }
 
 async fn new_connections_fail_for_an_unknown_reason_without_a_reload(mut harness: Harness) {

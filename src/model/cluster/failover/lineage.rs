@@ -63,6 +63,11 @@ impl HistoryPair {
         if let Some(why) = pair.describe_timeline_id_clash() {
             return Err(why);
         }
+        if let Some(HistoryEntry { by, .. }) = pair.branch_before_fork() {
+            return Err(format!(
+                "{by} continued from earlier data without a new timeline, so pg_rewind would find the wrong fork"
+            ));
+        }
 
         let common = pair.common_prefix_len();
         Ok(match (pair.node.get(common), pair.source.get(common)) {
@@ -77,6 +82,16 @@ impl HistoryPair {
             (Some(own), None) => Divergence::Diverged(own.fork),
             (Some(own), Some(theirs)) => Divergence::Diverged(own.fork.zip(theirs.fork).map(|(a, b)| a.min(b))),
         })
+    }
+
+    /// The source's branch, if that has kept its timeline's number and may begin before the node's own timeline does.
+    /// PostgreSQL only knows of the later fork.
+    pub(crate) fn branch_before_fork(&self) -> Option<&HistoryEntry> {
+        let common = self.common_prefix_len();
+        let parent = self.source.get(common.checked_sub(1)?)?;
+        let (own, branch) = self.node.get(common).zip(self.source.get(common))?;
+        let is_later = branch.fork.zip(own.fork).is_some_and(|(theirs, ours)| theirs >= ours);
+        (branch.id == parent.id && !is_later).then_some(branch)
     }
 
     /// The node's history, up to the timeline that it reports if its upstream led there.

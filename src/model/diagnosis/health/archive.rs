@@ -170,7 +170,13 @@ impl<'a> Model<'a> {
     /// Explains a restored copy that lacks writes from before its target.
     fn explain_incomplete_restore(self, node: &Node) -> Diagnosis {
         let missing = self.restored_writes(node).map_or(0, |writes| writes.missing);
-        let (cause, why) = match self.restore_obstacle() {
+        // The timeline that it has begun itself can't have misled it.
+        let own = node.history.and_then(|index| self.timelines.get(index));
+        let own = own.filter(|timeline| timeline.node == node.name);
+        let obstacle = self
+            .restore_obstacle()
+            .filter(|obstacle| own.is_none_or(|own| *obstacle != ArchiveCause::ForeignTimeline(own.id)));
+        let (cause, why) = match obstacle {
             Some(ArchiveCause::ForeignTimeline(id)) => (
                 CauseName::ForeignTimeline,
                 format!("The archive has a timeline {id} that isn't the primary's, and a restore follows the newest one."),

@@ -1,12 +1,18 @@
 //! Has the primary gone back in time, so that its standbys have WAL that it lacks?
 
 use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::ShellLine;
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node};
+
+/// Saves a standby's rows while it can still be queried. A copy of its files doesn't help once its WAL is overwritten.
+pub(crate) fn dump_rows(standby: &Node) -> ShellLine {
+    ShellLine::new(&standby.name, "pg_dumpall -f $(mktemp ~/dump.XXXXXX)")
+}
 
 impl<'a> Model<'a> {
     /// Its fix is the one that keeps the primary. `kept_history` adds the other, and decides which comes first.
@@ -18,25 +24,38 @@ impl<'a> Model<'a> {
             return;
         };
 
-        let text = format!(
-            "It has started from older data, such as a restored backup. {} still has WAL from after that point, and so \
-             can't follow it.",
-            ahead.name
-        );
-        let fork = self.primary_changes.last().and_then(|change| change.fork);
-        let evidence = fork.zip(ahead.sample.as_ref()).map(|(fork, sample)| {
+        let (primary, name) = (&node.name, &ahead.name);
+        let is_overwritten = self.is_overwritten(ahead);
+        let consequence = if is_overwritten {
             format!(
-                "{} continued from {fork}, but {} has WAL up to {}",
-                node.name, ahead.name, sample.wal
+                "{name} may have the only copy of later rows, but {primary}'s new WAL has overwritten its own, so promoting \
+                 or restarting it would lose them. Dump them first, as the shell commands do."
             )
+        } else {
+            format!("{name} still has WAL from after that point, and so can't follow it.")
+        };
+        let text = format!("It has started from older data, such as a restored backup. {consequence}");
+        let fork = self.primary_changes.last().and_then(|change| change.fork);
+        let end = ahead.sample.as_ref().map(|sample| match sample.replayed {
+            Some(replayed) if is_overwritten => replayed,
+            _ => sample.wal,
         });
+        let evidence = fork
+            .zip(end)
+            .map(|(fork, end)| format!("{primary} continued from {fork}, but {name} has WAL up to {end}"));
 
         let to_rebuild = Finding::new(ahead, Symptom::Diverged, Cause::OwnHistory);
         let mut diagnosis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
         diagnosis.fix = self.fill_commands(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
+        if is_overwritten && ahead.is_responding() {
+            diagnosis.fix.insert(0, dump_rows(ahead));
+        }
         diagnosis.remedy = Remedy::Rebuild;
         let diagnosis = diagnosis.in_the_lab(Some(rejoin(&ahead.name)));
-        found.push(Finding::new(node, Symptom::WentBack, diagnosis.into()));
+        found.push(Finding {
+            peer: Some(name),
+            ..Finding::new(node, Symptom::WentBack, diagnosis.into())
+        });
     }
 
     /// The problem of a standby that is ahead of such a primary. Whatever it logs is only a consequence.
