@@ -57,4 +57,5 @@ mod repointing;
 pub mod situation;
 pub mod status;
 mod stopped;
+mod undone_wal;
 mod waits;

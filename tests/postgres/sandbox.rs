@@ -21,6 +21,7 @@ use crate::walk::Walk;
 
 everywhere! { WriterPlan::default();
     split_brain_is_an_unsafe_election [as_processes: Short];
+    third_primary_is_fenced_before_the_advice_goes_back;
     switchover_keeps_the_number_of_standbys [as_processes: Short];
     weakened_rule_is_restored_after_a_rejoin;
     standby_is_removed_while_its_upstream_is_down [in_docker_18: Extended];
@@ -89,7 +90,7 @@ fn advice(model: Model) -> Vec<String> {
 async fn split_brain_is_an_unsafe_election(harness: Harness) {
     let mut walk = after(harness, "sync first 1 (s1, s2); target p; promote s1").await;
     until_more_writes(&mut walk).await;
-    assert_eq!(advice(walk.harness.model())[0], "fence p");
+    assert_eq!(advice(walk.harness.model())[0], "fence s1");
     complete(&mut walk, "fence p; verify").await;
 
     let model = walk.harness.model();
@@ -97,6 +98,16 @@ async fn split_brain_is_an_unsafe_election(harness: Harness) {
     assert_eq!(verification.verdict, Verdict::Sound);
     assert!(verification.lost > 0);
     assert_eq!(verification.uncovered, [model.unsafe_election.clone().unwrap()]);
+    walk.finish().await;
+}
+
+async fn third_primary_is_fenced_before_the_advice_goes_back(harness: Harness) {
+    let mut walk = after(harness, "promote s1").await;
+    until_more_writes(&mut walk).await;
+    complete(&mut walk, "pause; kill s1; failover; stop s2; start s1; resume").await;
+    walk.harness
+        .until_true("the advice", |model| advice(model) == ["fence p"])
+        .await;
     walk.finish().await;
 }
 

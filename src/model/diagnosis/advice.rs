@@ -278,7 +278,7 @@ impl Model<'_> {
         if may_move && self.can_follow(standby, primary) && !standby.follows(&primary.name) {
             Some(follow_step(standby, primary))
         } else if is_lost {
-            Some(rejoin_step(&standby.name))
+            Some(Step::new(rejoin(&standby.name)))
         } else {
             self.last_resort_for(finding)
         }
@@ -413,10 +413,6 @@ fn follow_step(standby: &Node, upstream: &Node) -> Step {
     })
 }
 
-fn rejoin_step(node: &NodeName) -> Step {
-    Step::new(rejoin(node))
-}
-
 /// Whether the lab's `archive_command` has failed because the archive has another file with that name. A container's log
 /// doesn't have the output of `cmp`, but any other step that fails prints its own name.
 fn has_found_different_file(finding: &Finding) -> bool {
@@ -443,7 +439,7 @@ fn fallback_for(failed: &Command) -> Option<Step> {
     let facts = failed.facts();
     let node = facts.names.first()?;
     if facts.repoints || *failed == PowerAction::Start.command_for(node.clone()) {
-        return Some(rejoin_step(node));
+        return Some(Step::new(rejoin(node)));
     }
     if *failed != rejoin(node).into() {
         return None;

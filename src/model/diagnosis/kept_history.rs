@@ -11,7 +11,6 @@
 //! 500 rows on s1, it would be `fence p`.
 
 use crate::cluster::command::{Command, HandoverCommand, PowerAction, ShellLine};
-use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::log::known_errors::{Remedy, START_SERVER};
 use crate::cluster::replication::status::LinkStatus;
@@ -21,7 +20,7 @@ use crate::diagnosis::findings::{Cause, Finding, Subject};
 use crate::diagnosis::health::restored_primary::dump_rows;
 use crate::diagnosis::own_writes::OwnWrites;
 use crate::vocabulary::terms::Stream;
-use crate::{Model, Node};
+use crate::{Lsn, Model, Node};
 
 /// Two servers, of which only one can keep its history.
 #[derive(Clone, Copy, Debug)]
@@ -35,59 +34,8 @@ pub(super) struct Choice<'a> {
 }
 
 impl<'a> Model<'a> {
-    /// The server with the most WAL that the primary had before it went back in time, and no longer has.
-    pub(crate) fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
-        let change = self.primary_changes.last()?;
-        // Patroni decides by itself which history survives.
-        if self.patroni.is_some() || !self.shared.rules.notices_restored_primaries() {
-            return None;
-        }
-
-        let ahead = self.other_holders().filter(|node| self.has_wal_undone_by(change, node));
-        ahead.max_by_key(|node| (!self.is_overwritten(node), position(node), node.is_responding()))
-    }
-
-    /// Whether this change was a restart from older data, and the node has some of the WAL that it has undone.
-    fn has_wal_undone_by(self, change: &PrimaryChange, node: &Node) -> bool {
-        let Some((old, new)) = change.old_history.zip(change.history) else {
-            return false;
-        };
-        let was_undone = |timeline: usize| self.reach_of_history(old, timeline) > self.reach_of_history(new, timeline);
-        change.kind == ChangeKind::Resumed && self.timelines_beyond(node, new).any(was_undone)
-    }
-
-    /// Whether `server` continues from a restore that has undone some of the WAL that `other` has.
-    fn was_restored_behind(self, server: &Node, other: &Node) -> bool {
-        let ancestry = server
-            .history
-            .map(|own| self.timeline_ancestry(own))
-            .unwrap_or_default();
-        self.primary_changes.iter().any(|change| {
-            change.history.is_some_and(|history| ancestry.contains(&history)) && self.has_wal_undone_by(change, other)
-        })
-    }
-
-    /// Whether a standby has streamed a restored primary's new WAL over the end of its own, which happens if the timeline
-    /// number is the same. It can still be queried, but it crashes if it is promoted, and loses its rows if it restarts.
-    pub(super) fn is_overwritten(self, standby: &Node) -> bool {
-        let primary = self.primary_node().filter(|primary| standby.follows(&primary.name));
-        let Some((own, theirs)) = standby
-            .sample
-            .as_ref()
-            .zip(primary.and_then(|node| node.sample.as_ref()))
-        else {
-            return false;
-        };
-        let is_ahead = self
-            .primary_changes
-            .last()
-            .is_some_and(|change| self.has_wal_undone_by(change, standby));
-        let has_received_more = own.replayed.is_some_and(|end| end < own.wal && end < theirs.wal);
-        is_ahead && has_received_more && own.timeline == theirs.timeline
-    }
-
     /// The members besides the primary that still have the data of their last sample, the last one first.
-    fn other_holders(self) -> impl Iterator<Item = &'a Node> {
+    pub(super) fn other_holders(self) -> impl Iterator<Item = &'a Node> {
         self.group.nodes.iter().rev().filter(move |node| {
             let is_member = !node.is_restored && self.has_own_system_identifier(node);
             is_member && self.primary.as_ref() != Some(&node.name) && node.has_sampled_data()
@@ -171,10 +119,12 @@ impl<'a> Model<'a> {
         } = choice;
         let power = |action: PowerAction, node: &Node| action.command_for(node.name.clone());
         if challenger.is_running() && challenger.is_primary() {
-            let step = if primary.is_down() {
-                rejoin(&primary.name).into()
-            } else {
-                HandoverCommand::Fence(primary.name.clone()).into()
+            // A rejoin of the primary needs a single server to copy.
+            let third = self.rival_primaries().find(|rival| rival.name != challenger.name);
+            let step = match third {
+                _ if !primary.is_down() => HandoverCommand::Fence(primary.name.clone()).into(),
+                Some(third) => HandoverCommand::Fence(third.name.clone()).into(),
+                None => rejoin(&primary.name).into(),
             };
             return vec![step];
         }
@@ -343,6 +293,7 @@ impl<'a> Choice<'a> {
     }
 }
 
-fn position(node: &Node) -> Option<(u32, crate::Lsn)> {
+/// Its timeline's number, and the end of its WAL.
+pub(super) fn position(node: &Node) -> Option<(u32, Lsn)> {
     node.sample.as_ref().map(|sample| (sample.timeline, sample.wal))
 }
