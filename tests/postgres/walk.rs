@@ -5,9 +5,11 @@
 //! It then repairs the cluster using only the lab's advice, and ends with the after-check and, if there is an archive, a
 //! restore. A failure prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
 
+mod changes;
 mod commands;
 mod copies;
 mod guidance;
+mod losses;
 mod outcome;
 mod repair;
 mod suggestions;
@@ -67,11 +69,19 @@ const LABS: [(&str, Shape, bool); 10] = [
     ("cascade", Shape::CascadeWithArchive, false),
 ];
 
+/// The same for the walks of `changes`.
+const LABS_FOR_CHANGES: [(&str, Shape, bool); 4] = [
+    ("changes", Shape::Standbys(3), false),
+    ("changes", Shape::Standbys(2), false),
+    ("changes-in-a-cascade", Shape::CascadeWithArchive, false),
+    ("changes-under-patroni", Shape::Patroni, false),
+];
+
 /// One test for each of the usual seeds, or for each seed in `REPLAB_WALK_SEEDS`.
 pub fn generate() -> Vec<Test> {
     let usual_tier = |seed| match seed {
         0..3 => Tier::Short,
-        3..10 => Tier::Extended,
+        3..10 | 1_000..1_004 => Tier::Extended,
         _ => Tier::Nightly,
     };
     let seeds: Vec<(u64, Tier)> = match std::env::var("REPLAB_WALK_SEEDS") {
@@ -79,12 +89,20 @@ pub fn generate() -> Vec<Test> {
             .split_whitespace()
             .map(|seed| (seed.parse().expect("a seed"), Tier::Extended))
             .collect(),
-        Err(_) => (0..40).map(|seed| (seed, usual_tier(seed))).collect(),
+        Err(_) => (0..40)
+            .chain(1_000..1_020)
+            .map(|seed| (seed, usual_tier(seed)))
+            .collect(),
     };
 
     let mut tests = Vec::new();
     for (seed, tier) in seeds {
-        let (name, shape, in_docker) = LABS[seed as usize % LABS.len()];
+        let labs: &[_] = if seed < changes::FIRST_SEED {
+            &LABS
+        } else {
+            &LABS_FOR_CHANGES
+        };
+        let (name, shape, in_docker) = labs[seed as usize % labs.len()];
         let declaration = if in_docker {
             Declaration::of(tier).servers(DOCKER_LAB_SERVERS)
         } else if matches!(shape, Shape::Regions) {
@@ -105,6 +123,7 @@ async fn run(seed: u64, shape: Shape, in_docker: bool) {
     let mut walk = Walk::begin(harness, seed).await;
     match std::env::var("REPLAB_WALK_COMMANDS") {
         Ok(list) => walk.play(&list).await,
+        Err(_) if seed >= changes::FIRST_SEED => walk.change_the_primary_repeatedly().await,
         Err(_) => walk.improvise().await,
     }
     walk.finish().await;
@@ -175,6 +194,8 @@ pub struct Walk {
     succeeded: BTreeSet<OpId>,
     /// Every write that a synchronous rule has guaranteed at some time.
     guaranteed: WriteIds,
+    /// By the group's number.
+    losses: BTreeMap<usize, losses::LossHistory>,
 }
 
 impl Walk {
@@ -200,6 +221,7 @@ impl Walk {
             requested_rules: BTreeMap::new(),
             succeeded: BTreeSet::new(),
             guaranteed: WriteIds::new(),
+            losses: BTreeMap::new(),
         }
     }
 
@@ -320,6 +342,7 @@ impl Walk {
                 self.fail(&format!("false statement: {}\n{captured:?}", finding.text));
             }
         }
+        self.compare_losses_with_sql().await;
         self.check_guidance().await;
     }
 

@@ -126,8 +126,12 @@ pub fn draw(lab: &Lab, rng: &mut SeededRng) -> Option<Command> {
         .iter()
         .flat_map(|(weight, text)| (0..*weight).map(|_| *text))
         .collect();
-    let mut text = (*rng.pick(&weighted)?).to_owned();
+    fill(rng.pick(&weighted)?, lab, rng)
+}
 
+/// Fills the holes of a command like those of [`DRAWN`].
+pub fn fill(text: &str, lab: &Lab, rng: &mut SeededRng) -> Option<Command> {
+    let mut text = text.to_owned();
     let number = rng.below(lab.group_count() as u64) as usize;
     let group = lab.group_at(number);
     let other_group = lab.group_at((number + 1) % lab.group_count());

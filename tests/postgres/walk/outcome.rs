@@ -11,6 +11,8 @@ use super::{Walk, archive_directory};
 use crate::after_check::{AFTER_CHECK_TIMEOUT, Difference, Expected, Rule};
 use crate::support::phrases;
 
+pub const SELECT_WRITES: &str = "SELECT client, seq FROM replab.writes ORDER BY 1, 2";
+
 impl Walk {
     pub(super) async fn run_after_check(&mut self) {
         let mut expected = Expected {
@@ -73,6 +75,7 @@ impl Walk {
     /// Counts the lost writes with SQL, and compares that with `verify` and with what the lab has announced.
     pub(super) async fn check_losses(&mut self) {
         self.harness.command("verify").await;
+        self.compare_losses_with_sql().await;
         for number in 0..self.lab().group_count() {
             let group = self.lab().group_at(number);
             let verification = group.verification.clone().unwrap();
@@ -100,19 +103,20 @@ impl Walk {
     }
 
     pub(super) async fn writes_on(&mut self, server: &str) -> WriteIds {
-        let rows = self
-            .harness
-            .psql(server, "SELECT client, seq FROM replab.writes ORDER BY 1, 2")
-            .await;
-        let mut ids = WriteIds::new();
-        for (client, sequence) in rows.lines().filter_map(|row| row.split_once('|')) {
-            let sequence = sequence.parse().unwrap();
-            ids.entry(client.parse().unwrap())
-                .or_default()
-                .insert(sequence, sequence);
-        }
-        ids
+        parse_writes(&self.harness.psql(server, SELECT_WRITES).await)
     }
+}
+
+/// Reads the result of [`SELECT_WRITES`].
+pub fn parse_writes(rows: &str) -> WriteIds {
+    let mut ids = WriteIds::new();
+    for (client, sequence) in rows.lines().filter_map(|row| row.split_once('|')) {
+        let sequence = sequence.parse().unwrap();
+        ids.entry(client.parse().unwrap())
+            .or_default()
+            .insert(sequence, sequence);
+    }
+    ids
 }
 
 /// A weaker rule needs a warning that is still shown. For a stronger one, it is enough that a promotion has named it, or
