@@ -59,7 +59,7 @@ impl<'a> Model<'a> {
         }
 
         let is_rival = |node: &Node| self.rival_primaries().any(|rival| rival.name == node.name);
-        // Among several groups, the subscriptions have moved to the new primary, so going back is no simple repair.
+        // Among several groups, going back to a server that is down is no simple repair.
         let may_take_over = |node: &Node| self.group_name.is_none() && self.has_wal_that_primary_lacks(node);
         let choices = self
             .other_holders()
@@ -94,6 +94,8 @@ impl<'a> Model<'a> {
             Some("because the primary's own data is gone")
         } else if choice.is_after_restore && theirs.counted.is_none() {
             Some("because the restore has undone committed writes")
+        } else if self.would_resend_changes(choice) {
+            None
         } else if theirs.counted.is_none() && self.was_restored_behind(choice.challenger, choice.primary) {
             // Otherwise the advice would turn back after its own failover.
             None
@@ -110,6 +112,12 @@ impl<'a> Model<'a> {
                 choice.challenger.accepts_writes() && followers(choice.challenger) > followers(choice.primary);
             (rank(theirs) == rank(ours) && is_closer).then_some("which more standbys follow")
         }
+    }
+
+    /// Among several groups, the subscriptions have moved to the new primary. The old one's slots are stale, so going back
+    /// to it would stop the subscribers with a conflict for each change that they already have.
+    fn would_resend_changes(self, choice: &Choice) -> bool {
+        self.group_name.is_some() && !choice.is_after_restore
     }
 
     /// The lab commands that bring the challenger closer to being the primary, the best one first.
@@ -232,6 +240,11 @@ impl<'a> Model<'a> {
             format!(
                 " The fix keeps {}, {why}. It takes several steps, so ask again afterwards.",
                 challenger.name
+            )
+        } else if self.would_resend_changes(choice) {
+            format!(
+                " The fix keeps {}, because the subscriptions have moved there.",
+                primary.name
             )
         } else {
             format!(" The fix keeps {}.", primary.name)
