@@ -10,13 +10,27 @@ use crate::diagnosis::findings::{Cause, Finding, Subject};
 
 impl Model<'_> {
     pub(super) fn point_at_current_primary(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        let Some(corrected) = self.advice_for_current_primary(finding, diagnosis) else {
+        let corrected = self.advice_for_current_primary(finding, diagnosis);
+        let Some(corrected) = corrected.or_else(|| self.advice_below_lagging_upstream(finding, diagnosis)) else {
             return;
         };
         diagnosis.explanation = corrected.explanation;
         diagnosis.fix = corrected.fix;
         diagnosis.lab_command = corrected.lab_command;
         diagnosis.remedy = corrected.remedy;
+    }
+
+    /// Keeps a standby from being rebuilt from another one that merely has less of the same WAL.
+    fn advice_below_lagging_upstream(self, finding: &Finding, usual: &Diagnosis) -> Option<Diagnosis> {
+        let standby = finding.node;
+        let upstream = self.upstream_of(standby).filter(|upstream| upstream.is_standby())?;
+        let has_same_history = standby.history.is_some() && standby.history == upstream.history;
+        let (name, upstream) = (&standby.name, &upstream.name);
+        let text = format!(
+            "{name} has more WAL than {upstream}, and will stream once {upstream} has caught up. Don't rebuild it from \
+             there, because that would discard the writes that {upstream} lacks."
+        );
+        (usual.cause == CauseName::StandbyAhead && has_same_history).then(|| explained(usual.cause, text))
     }
 
     /// None if the usual advice is right.
