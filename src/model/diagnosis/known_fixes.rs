@@ -160,14 +160,15 @@ impl<'a> Model<'a> {
             let is_former_primary = upstream.is_primary() && self.primary.as_ref() != Some(&upstream.name);
             !is_former_primary && !self.has_wal_that_primary_lacks(upstream)
         };
-        let upstream = if finding.cause == Cause::Circle || self.has_wal_that_primary_lacks(finding.node) {
-            None
-        } else {
-            finding
-                .peer
-                .and_then(|peer| self.node(peer))
-                .filter(is_on_primarys_side)
+        // While the primary is down, a standby that was never on its side may stay where it is.
+        let may_stay = self
+            .primary_node()
+            .is_some_and(|primary| primary.is_down() && primary.history != finding.node.history);
+        let can_follow = |upstream: &&Node| {
+            may_stay || (is_on_primarys_side(upstream) && !self.has_wal_that_primary_lacks(finding.node))
         };
+        let upstream = finding.peer.and_then(|peer| self.node(peer));
+        let upstream = upstream.filter(|upstream| finding.cause != Cause::Circle && can_follow(upstream));
         let mut candidates = upstream.into_iter().chain(self.primary_node());
         let source = candidates.find(|node| node.is_running() && node.name != finding.node.name)?;
         Some(source.name.clone())
