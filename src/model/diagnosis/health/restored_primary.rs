@@ -69,9 +69,11 @@ impl<'a> Model<'a> {
             "{primary} has gone back in time, and {} may have writes that it lacks. `why {primary}` shows the repairs.",
             node.name
         );
-        Some((
-            Symptom::NotConnected,
-            explained(CauseName::PrimaryWentBack, text).into(),
-        ))
+        let symptom = if self.has_diverged(node) {
+            Symptom::Diverged
+        } else {
+            Symptom::NotConnected
+        };
+        Some((symptom, explained(CauseName::PrimaryWentBack, text).into()))
     }
 }
