@@ -688,7 +688,10 @@ async fn fix_for_a_former_primary_saves_its_data(mut harness: Harness) {
     ];
     run(&mut harness, &commands).await;
 
-    for line in until_cause(&mut harness, "p", "killed").await.fix {
+    // Either server may have more writes of its own.
+    let diagnosis = until_cause(&mut harness, "p", "killed").await;
+    let other = diagnosis.other_repair.filter(|other| other.keeps == name("s1"));
+    for line in other.map_or(diagnosis.fix, |other| other.fix) {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
     }
     harness

@@ -42,6 +42,10 @@ async fn until_no_finding(harness: &mut Harness) {
 
 async fn each_line_gets_its_true_reason(mut harness: Harness) {
     harness.command("set work_mem 5MB on p").await;
+    // A process that handles this reload late would also read the lines below.
+    harness.until_psql("p", "SHOW work_mem", "5MB").await;
+    harness.command("files p").await;
+
     for (line, reason) in [
         ("synchronous_standby_names = s1", "after a reload"),
         ("wal_sender_timeout = 61s", "after a reload"),

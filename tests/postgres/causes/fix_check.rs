@@ -52,7 +52,12 @@ async fn assert_nothing_else_is_broken(harness: &mut Harness, mut before: Before
 
     let mut expected = Expected::default();
     for member in before.members {
-        if harness.model().node(&name(&member)).is_some_and(Node::is_running) {
+        // A second primary has a finding of its own.
+        let is_rival = harness
+            .model()
+            .rival_primaries()
+            .any(|rival| rival.name.as_str() == member);
+        if harness.model().node(&name(&member)).is_some_and(Node::is_running) && !is_rival {
             // Each node has this setting in its own postgresql.auto.conf.
             assert_eq!(harness.psql(&member, "SHOW cluster_name").await, member);
             expected.servers.insert(member, sync_standbys);

@@ -186,6 +186,7 @@ async fn subscription_without_a_slot_can_be_dropped_as_advised(mut harness: Harn
     for statement in diagnosis.explanation.split('`').skip(1).step_by(2) {
         harness.command(&format!("shell x psql -c '{statement}'")).await;
     }
+    harness.listen();
     let count = "psql -Atc 'SELECT count(*) FROM pg_subscription'";
     assert_eq!(harness.try_shell("x", count).await.unwrap().trim(), "0");
     harness.close().await;
