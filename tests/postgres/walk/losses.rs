@@ -33,7 +33,7 @@ pub struct LossHistory {
     batches: Vec<Batch>,
     /// How many changes there had been at the last reading.
     changes: usize,
-    /// Whether a former primary could acknowledge writes at that time. Those belong to the change that replaced it.
+    /// Whether a former primary could acknowledge writes since then. Those belong to the change that replaced it.
     had_rival: bool,
 }
 
@@ -125,6 +125,8 @@ impl Walk {
             let rows = self.harness.psql_of_all(&names, SELECT_WRITES, READ_TIMEOUT).await;
 
             let group = self.harness.session.lab.group_at(number);
+            let history = self.losses.entry(number).or_default();
+            history.had_rival |= has_rival(group);
             let is_stable = group.primary_changes.len() == changes && !group.primary_may_change();
             let primary = group.primary_node().filter(|node| node.accepts_writes() && is_stable);
             let Some((_, text)) = rows
@@ -134,7 +136,6 @@ impl Walk {
                 continue;
             };
             let missing = ids_difference(&acknowledged, &parse_writes(text));
-            let history = self.losses.entry(number).or_default();
             history.record(&missing, changes, has_rival(group));
 
             if let Some(text) = find_false_statement(group, history, &missing, &rows) {
