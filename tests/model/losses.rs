@@ -4,7 +4,7 @@ use replab_model::Lab;
 use replab_model::cluster::failover::primary_change::ChangeKind;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::work::ledger::count;
+use replab_model::cluster::work::ledger::{Ack, IdRange, count};
 use replab_model::diagnosis::situation::{Loss, Situation};
 
 use crate::screens::{picture, view};
@@ -133,4 +133,20 @@ fn each_change_keeps_its_own_outage_and_fork() {
         assert_eq!(change.fork, timeline.fork);
         assert!((2_000_000..2_500_000).contains(&change.outage_us.unwrap()));
     }
+}
+
+#[test]
+fn a_write_on_a_former_primary_that_was_not_yet_seen_to_start_is_its_own() {
+    let mut story = Story::new(2);
+    story.command("target p").run(2).lab.msg(Msg::FirstAck(name("p")));
+    story.command("kill p").run(2).promote("s1").run(1);
+
+    let write = IdRange {
+        client: 2,
+        first: 1,
+        last: 1,
+    };
+    story.lab.msg(Msg::Tried(vec![write]));
+    story.lab.msg(Msg::Wrote(vec![(write, Ack::Acked)]));
+    assert_eq!(counted(&story.verify().lab.model), [(1, 0)]);
 }

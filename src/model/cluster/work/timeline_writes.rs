@@ -44,6 +44,7 @@ impl Group {
     /// If `server` isn't a second primary, only the lab's primary can have acknowledged the writes.
     fn place_writes(&mut self, server: Option<&NodeName>, writes: &WriteIds) {
         let rival = self.rival_primaries().find(|rival| Some(&rival.name) == server);
+        let rival = rival.or_else(|| self.former_primary_with_clients(server?));
         if let Some(history) = rival.and_then(|rival| rival.history) {
             let by_timeline = &mut self.ledger.timeline_writes.by_timeline;
             return add_all(by_timeline.entry(history).or_default(), writes);
@@ -54,6 +55,14 @@ impl Group {
         if self.primary_node().is_some_and(Node::is_primary_now) {
             self.place_writes_of_primary();
         }
+    }
+
+    /// If `target` keeps the clients on a former primary, it may acknowledge writes before the lab has seen it start.
+    fn former_primary_with_clients(&self, server: &NodeName) -> Option<&Node> {
+        let has_clients = self.writer.plan.target.as_ref() == Some(server) && self.patroni.is_none();
+        let is_former = self.primary.as_ref().is_some_and(|primary| primary != server);
+        self.node(server)
+            .filter(|node| has_clients && is_former && node.is_primary())
     }
 
     /// Assigns the primary's latest writes to its timeline, if that is known.
