@@ -40,7 +40,7 @@ impl Control {
         self.with_files(false, |history| history.edits.clone()).await
     }
 
-    /// The lines of the files that differ from PostgreSQL's defaults or aren't in force; see [`listing::list`].
+    /// The lines of the files that differ from PostgreSQL's defaults or aren't in force.
     ///
     /// # Errors
     ///
