@@ -153,7 +153,7 @@ fn a_line_that_appears_after_the_first_reading_is_unread_however_old_its_file_is
 }
 
 #[test]
-fn a_restart_is_told_from_an_invalid_value() {
+fn a_pending_restart_is_not_an_invalid_value() {
     for (value, edited_s, expected) in [
         ("32MB", 0, State::NeedsRestart),
         ("32MB", 1, State::NotReloaded),
