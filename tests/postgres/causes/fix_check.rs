@@ -52,12 +52,7 @@ async fn assert_nothing_else_is_broken(harness: &mut Harness, mut before: Before
 
     let mut expected = Expected::default();
     for member in before.members {
-        // A second primary has a finding of its own.
-        let is_rival = harness
-            .model()
-            .rival_primaries()
-            .any(|rival| rival.name.as_str() == member);
-        if harness.model().node(&name(&member)).is_some_and(Node::is_running) && !is_rival {
+        if harness.model().node(&name(&member)).is_some_and(Node::is_running) {
             // Each node has this setting in its own postgresql.auto.conf.
             assert_eq!(harness.psql(&member, "SHOW cluster_name").await, member);
             expected.servers.insert(member, sync_standbys);
@@ -75,7 +70,12 @@ async fn assert_nothing_else_is_broken(harness: &mut Harness, mut before: Before
 
 /// Types a fix. The node must then work, also after a restart. No other node may get worse, and no primary may lose or change a row,
 /// unless the diagnosis has announced its rebuild. Each standby and subscriber must have exactly the rows of its source.
-pub(super) async fn check_fix(harness: &mut Harness, node: &str, diagnosis: &Diagnosis, before: BeforeFault) {
+pub(super) async fn check_fix(harness: &mut Harness, node: &str, diagnosis: &Diagnosis, mut before: BeforeFault) {
+    // A second primary that the fault has left has a finding of its own. One that the fix starts must be noticed.
+    for rival in harness.model().rival_primaries() {
+        before.members.retain(|member| member != rival.name.as_str());
+    }
+
     let rule = harness.model().write_target_rule();
     let sync_standbys = rule.map_or(0, |rule| rule.required_confirmations());
     let nodes = harness.session.lab.status().nodes;
