@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::common::{Bench, BenchError, Goal, Run, cpu, processes, program};
 use crate::pgserver::{Lab, TestServer};
+use crate::phrases;
 
 /// Ten samples a second.
 const EVERY: Duration = Duration::from_millis(100);
@@ -355,10 +356,11 @@ impl Program {
             .contents()
     }
 
-    /// Waits until the lab says that it is up.
+    /// Waits until the screen or the headless output says that the lab is up.
     async fn until_live(&self) -> Run<()> {
         let end = Instant::now() + START;
-        while !self.text().contains("nodes are up after") {
+        let is_live = |text: &str| text.contains(phrases::LIVE) || text.contains(phrases::NODES_UP);
+        while !is_live(&self.text()) {
             if Instant::now() >= end {
                 return Err(format!("the lab doesn't come up:\n{}", self.text()).into());
             }
