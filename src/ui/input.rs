@@ -190,6 +190,7 @@ impl View {
             if key == Key::Esc && !window.handles_esc() {
                 return None;
             }
+            let model = lab.group_at(window.group(lab).unwrap_or(self.group));
             return match window.key(key, model, self) {
                 WindowOutcome::Close(intent) => intent,
                 WindowOutcome::Stay(intent) => {

@@ -171,6 +171,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
     }
 
     for window in &view.windows {
+        let model = lab.group_at(window.group(lab).unwrap_or(view.group));
         match screen.area_above_instructions(model) {
             Some(area) if window.stays_above_lesson() => draw_within(buf, area, |part| window.draw(part, model, view)),
             _ => window.draw(buf, model, view),

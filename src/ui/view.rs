@@ -212,6 +212,11 @@ pub trait Window: Any + Debug + Send {
     /// What the presenter's notes call it.
     fn name(&self) -> &'static str;
 
+    /// The number of the group that it is about, if it names one. Otherwise it gets the model of the group shown.
+    fn group(&self, _: &Lab) -> Option<usize> {
+        None
+    }
+
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View);
 
     /// Takes a key. Meanwhile the window isn't among those of the view.

@@ -890,3 +890,46 @@ fn header_and_heal_cover_all_groups() {
     assert_eq!(lab.count(&accepted("heal")), 1, "not once for each group");
     assert_eq!(lab.count(&result_of("heal")), 0);
 }
+
+/// Types a command at the prompt while group a is shown, and returns what its Enter asks for.
+fn enter_at_prompt(lab: &Lab, view: &mut View, text: &str) -> Option<Intent> {
+    view.handle_input(&lab.model, KeyInput::Paste(format!(":{text}")));
+    view.handle_input(&lab.model, KeyInput::Key(Key::Enter))
+}
+
+#[test]
+fn the_prompt_treats_every_group_in_the_same_way() {
+    let mut lab = masters(2, 1);
+    for (standby_name, system_identifier) in [("a1", 7), ("b1", 8)] {
+        let promoted = Sample {
+            system_identifier,
+            timeline: 2,
+            ..sample(Role::Primary, 100)
+        };
+        lab.observe(standby_name, promoted);
+    }
+    lab.settle();
+
+    let reaction = |text: &str| {
+        let mut view = view();
+        let intent = enter_at_prompt(&lab, &mut view, text);
+        (intent.is_some(), view.overlay_name())
+    };
+    for template in [
+        "fence @1",
+        "kill @",
+        "thaw @",
+        "why @",
+        "rejoin @",
+        "write 5 by @",
+        "cut @ @1",
+    ] {
+        let [shown, other] = ["a", "b"].map(|group| reaction(&template.replace('@', group)));
+        assert_eq!(shown, other, "{template}");
+    }
+
+    let mut view = view();
+    assert_eq!(enter_at_prompt(&lab, &mut view, "fence b1"), None, "it asks first");
+    let confirmed = view.handle_input(&lab.model, KeyInput::Key(Key::Char('y')));
+    assert_eq!(confirmed, Some(Intent::Command("fence b1".parse().unwrap())));
+}

@@ -81,6 +81,14 @@ fn group_required_message(lab: &Lab, command: &Command) -> String {
     format!("in which group? {}", choices.join(" or "))
 }
 
+/// The number of the group that a command names, by itself or through its nodes. None if it names no group of this lab.
+pub fn group_named_by(lab: &Lab, command: &Command) -> Option<usize> {
+    match command.split_group() {
+        (Some(name), _) => lab.group_index_by_name(name),
+        (None, command) => group_of_nodes(lab, &command.facts()).ok()?,
+    }
+}
+
 /// Whether a group that the command is for would accept it now.
 pub fn would_accept(lab: &Lab, command: &Command) -> bool {
     target_groups(lab, command).is_ok_and(|(groups, command)| {

@@ -4,16 +4,16 @@ use completions::completions;
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::Span;
-use replab_model::Model;
 use replab_model::cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
 use replab_model::commands::admit::check_admission;
+use replab_model::commands::routing::group_named_by;
+use replab_model::{Lab, Model};
 
 use crate::input::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, Cell, draw_window_frame};
-use crate::windows::confirm::is_for_other_primary;
 use crate::windows::input_line::InputLine;
 
 mod completions;
@@ -70,9 +70,6 @@ impl CommandWindow {
         }
 
         match self.input.text.parse::<Command>() {
-            // `check_admission` knows only the group shown: the model validates a command for another one, and the
-            // journal says why it can't run.
-            Ok(command) if command.targets_other_group(model) => WindowOutcome::Close(Some(Intent::Command(command))),
             Ok(command) => match view.submit(model, command) {
                 Ok(intent) => WindowOutcome::Close(intent),
                 Err(_) => WindowOutcome::Stay(None),
@@ -85,6 +82,10 @@ impl CommandWindow {
 impl Window for CommandWindow {
     fn name(&self) -> &'static str {
         "the prompt"
+    }
+
+    fn group(&self, lab: &Lab) -> Option<usize> {
+        group_named_by(lab, &self.input.text.parse().ok()?)
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
@@ -174,7 +175,6 @@ fn validation_message(text: &str, has_completions: bool, model: Model, theme: &T
     match text.parse::<Command>() {
         Err(ParseCommandError::Verb { .. }) if has_completions => Span::raw("Tab completes"),
         Err(why) => span!("{why}"),
-        Ok(command) if is_for_other_primary(model, &command) => Span::raw("Enter sends it to that node's group"),
         Ok(command) => match check_admission(model, &command) {
             Ok(()) => Span::styled("✔ Enter runs it", theme.good),
             Err(why) => span!(theme.warn; "▲ not now: {why}"),

@@ -7,9 +7,10 @@ use ratatui::text::Line;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
-use replab_model::commands::admit::{check_admission, check_task_allows, confirmation_warning};
+use replab_model::commands::admit::{check_admission, confirmation_warning};
+use replab_model::commands::routing::group_named_by;
 use replab_model::lessons::script::{Bookmark, Script};
-use replab_model::{LabStage, Model};
+use replab_model::{Lab, LabStage, Model};
 
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::saved_progress::describe_resuming;
@@ -150,6 +151,13 @@ impl Window for ConfirmWindow {
         "a question"
     }
 
+    fn group(&self, lab: &Lab) -> Option<usize> {
+        match &self.question {
+            Confirmation::Run(command) | Confirmation::Unasked(command) => group_named_by(lab, command),
+            Confirmation::Quit | Confirmation::Next(_) | Confirmation::GiveUp | Confirmation::Resume(_) => None,
+        }
+    }
+
     /// Closing the offer to resume would discard the attempt.
     fn handles_esc(&self) -> bool {
         matches!(self.question, Confirmation::Resume(_))
@@ -273,23 +281,9 @@ fn describe_unasked(model: Model, command: &Command) -> String {
     format!("{reason} To type a shell command, press Esc and then $.")
 }
 
-/// Whether the command only names the primary of another group. `check_admission` knows only the group that is shown, so
-/// the model validates such a command.
-pub(super) fn is_for_other_primary(model: Model, command: &Command) -> bool {
-    let [node] = &command.facts().names[..] else {
-        return false;
-    };
-    model.node(node).is_none() && model.shared.primaries.values().any(|primary| primary == node)
-}
-
 impl View {
     /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        if is_for_other_primary(model, &command) {
-            check_task_allows(model.shared, &command)?;
-            return Ok(Some(Intent::Command(command)));
-        }
-
         check_admission(model, &command)?;
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);

@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use replab_model::cluster::command::{Command, Sql};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::lessons::script::Script;
-use replab_model::{Model, NodeName};
+use replab_model::{Lab, Model, NodeName};
 
 use crate::input::keys::Key;
 use crate::text::{metrics, prose};
@@ -74,6 +74,10 @@ impl Window for SqlWindow {
         "the SQL window"
     }
 
+    fn group(&self, lab: &Lab) -> Option<usize> {
+        lab.group_index_of_node(&self.node)
+    }
+
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let size = (
@@ -131,16 +135,17 @@ impl Window for SqlWindow {
     }
 }
 
-/// The node after this one, among those of the group and the primaries of the other groups.
+/// The node after this one in its group. The last one is followed by the next group's primary.
 fn next_node_of_any_group(model: Model, current: &NodeName) -> NodeName {
-    let others = model
-        .shared
-        .primaries
-        .values()
-        .filter(|name| model.node(name).is_none());
-    let nodes: Vec<&NodeName> = model.node_names().chain(others).collect();
-    let next = nodes.iter().position(|name| *name == current).map_or(0, |at| at + 1);
-    nodes.get(next).or(nodes.first()).copied().unwrap_or(current).clone()
+    let later_nodes = model.node_names().skip_while(|name| *name != current).skip(1);
+    let primaries = &model.shared.primaries;
+    let later_groups = primaries
+        .iter()
+        .filter(|(group, _)| Some(*group) > model.group_name.as_ref());
+    let later_primaries = later_groups.map(|(_, primary)| primary);
+    let first = primaries.values().chain(model.node_names());
+    let next = later_nodes.chain(later_primaries).chain(first).next();
+    next.unwrap_or(current).clone()
 }
 
 /// Who answered, with its notices and its error.

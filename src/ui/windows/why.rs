@@ -3,12 +3,13 @@
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
 use replab_model::cluster::command::WhyCommand;
 use replab_model::commands::admit::check_admission;
+use replab_model::commands::routing::group_named_by;
 use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::diagnosis::status::NodeStatus;
 use replab_model::lessons::script::Script;
+use replab_model::{Lab, Model};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::{command_lines, prose};
@@ -104,6 +105,10 @@ impl WhyWindow {
 impl Window for WhyWindow {
     fn name(&self) -> &'static str {
         "the causes"
+    }
+
+    fn group(&self, lab: &Lab) -> Option<usize> {
+        group_named_by(lab, &self.asked.clone().into())
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
