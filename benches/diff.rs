@@ -58,6 +58,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
             rate: Rate::PerSecond(RATE),
             ..WriterPlan::default()
         },
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
     };

@@ -194,6 +194,7 @@ impl Fixture {
             topology: Topology::primary_with_standbys(2),
             script: None,
             read_only: false,
+            readers: None,
             disk_floor: 0,
             rules: Rules::default(),
             writer: WriterPlan {

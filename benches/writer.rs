@@ -161,6 +161,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     let began = Instant::now();
     let mut model = replab_model::Lab::default();
     let opening = LabConfig {
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
         lab: "00000000".to_owned(),

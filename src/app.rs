@@ -20,6 +20,7 @@ use replab_drive::Context;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
+use replab_model::cluster::work::readers::ReaderPlan;
 use replab_model::{LabStage, POSTGRES};
 use replab_pg::versions;
 use replab_relay::helper;
@@ -267,7 +268,7 @@ async fn run(cli: Cli) -> Result<u8> {
 }
 
 /// The cluster that `replab up` starts with these arguments.
-fn sandbox_topology(args: &UpArgs) -> Result<Topology> {
+fn sandbox_spec(args: &UpArgs) -> Result<LabSpec> {
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), args.standbys_each.into()),
         None if args.patroni => Topology::under_patroni(PatroniPlan {
@@ -276,12 +277,15 @@ fn sandbox_topology(args: &UpArgs) -> Result<Topology> {
         }),
         None => resolve_topology(args.topology.as_deref(), args.standbys)?,
     };
-    Ok(apply_archive_flag(topology, args.archive.as_deref())?)
+    Ok(LabSpec {
+        readers: args.readers.map(ReaderPlan::from_standbys),
+        ..LabSpec::sandbox(apply_archive_flag(topology, args.archive.as_deref())?)
+    })
 }
 
 /// `replab up`.
 async fn open_sandbox(common: &GlobalOptions, args: UpArgs) -> Result<u8> {
-    let spec = LabSpec::sandbox(sandbox_topology(&args)?);
+    let spec = sandbox_spec(&args)?;
     let mode = RunMode {
         reports: args.reports,
         keep: args.keep,

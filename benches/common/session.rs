@@ -44,6 +44,7 @@ pub fn open(
         topology,
         script: None,
         read_only: false,
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
         writer,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::rules::Rules;
+use replab_model::cluster::work::readers::ReaderPlan;
 use replab_model::lessons::script::Script;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, Scenario};
@@ -24,6 +25,7 @@ pub(super) struct LabSpec {
     pub by_version: BTreeMap<u32, Script>,
     pub script: Option<Script>,
     pub writer: WriterPlan,
+    pub readers: Option<ReaderPlan>,
     pub purpose: Purpose,
     /// Where the lab is recorded, if the options don't decide that.
     pub recording: Option<RecordingTarget>,
@@ -54,6 +56,7 @@ impl LabSpec {
             by_version: BTreeMap::new(),
             script: None,
             writer: WriterPlan::default(),
+            readers: None,
             purpose: Purpose::Learning,
             recording: None,
         }
@@ -160,6 +163,7 @@ impl LabSpec {
             script,
             read_only: common.read_only,
             writer: self.writer.clone(),
+            readers: self.readers.clone(),
             disk_floor: common.disk_floor,
             rules: Rules::default(),
         }

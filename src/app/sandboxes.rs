@@ -9,7 +9,8 @@ use replab_ui::start_menu::{MenuEntry, MenuTarget};
 use replab_ui::suggestions::{Suggestion, Suggestions};
 use serde::Deserialize;
 
-use crate::app::sandbox_topology;
+use crate::app::lab_spec::LabSpec;
+use crate::app::sandbox_spec;
 use crate::cli::UpArgs;
 
 #[derive(Deserialize)]
@@ -41,14 +42,14 @@ struct SuggestionFields {
     needs: Vec<String>,
 }
 
-impl Sandbox {
-    /// The cluster comes from parsing the command line, so the two always agree.
-    fn topology(&self) -> Result<Topology> {
-        let parser = UpArgs::augment_args(Command::new("up"));
-        let matches = parser.try_get_matches_from(self.command.split(' ').skip(1))?;
-        sandbox_topology(&UpArgs::from_arg_matches(&matches)?)
-    }
+/// The lab of a sandbox's command line. The start screen opens it in this way too, so the two always agree.
+pub(super) fn spec_of(command: &str) -> Result<LabSpec> {
+    let parser = UpArgs::augment_args(Command::new("up"));
+    let matches = parser.try_get_matches_from(command.split(' ').skip(1))?;
+    sandbox_spec(&UpArgs::from_arg_matches(&matches)?)
+}
 
+impl Sandbox {
     fn into_suggestions(self) -> Result<Suggestions> {
         let mut list = Vec::new();
         for fields in self.suggestions {
@@ -79,28 +80,25 @@ fn all() -> Result<Vec<Sandbox>> {
 pub(super) fn entries() -> Result<Vec<MenuEntry>> {
     let mut entries = Vec::new();
     for sandbox in all()? {
-        let topology = sandbox.topology()?;
         entries.push(MenuEntry {
-            command: Some(sandbox.command),
-            cluster: Some(topology.clone()),
-            ..MenuEntry::new(
-                MenuTarget::Sandbox(Box::new(topology)),
-                &sandbox.title,
-                &sandbox.summary,
-            )
+            command: Some(sandbox.command.clone()),
+            cluster: Some(spec_of(&sandbox.command)?.topology),
+            ..MenuEntry::new(MenuTarget::Sandbox(sandbox.command), &sandbox.title, &sandbox.summary)
         });
     }
     Ok(entries)
 }
 
-/// Gives the view the suggestions of the sandbox with this cluster, whatever its settings, if there is one.
-pub fn prepare_view(view: &mut View, cluster: &Topology) -> Result<()> {
+/// Gives the view the suggestions of the sandbox with this cluster, whatever its settings, if there is one. A lab that
+/// starts with readers is another sandbox than the same cluster without them.
+pub fn prepare_view(view: &mut View, cluster: &Topology, has_readers: bool) -> Result<()> {
     for sandbox in all()? {
+        let spec = spec_of(&sandbox.command)?;
         let with_same_settings = Topology {
             settings: cluster.settings.clone(),
-            ..sandbox.topology()?
+            ..spec.topology
         };
-        if with_same_settings == *cluster {
+        if with_same_settings == *cluster && spec.readers.is_some() == has_readers {
             view.suggestions = Some(sandbox.into_suggestions()?);
             break;
         }
@@ -116,15 +114,16 @@ mod tests {
     fn each_sandbox_is_recognised_by_its_cluster() {
         for sandbox in all().unwrap() {
             let mut view = View::default();
-            prepare_view(&mut view, &sandbox.topology().unwrap()).unwrap();
+            let spec = spec_of(&sandbox.command).unwrap();
+            prepare_view(&mut view, &spec.topology, spec.readers.is_some()).unwrap();
 
             let suggestions = view.suggestions.unwrap();
             assert_eq!(suggestions.closing_text, sandbox.closing);
-            assert!((3..=5).contains(&suggestions.list.len()));
+            assert!((3..=8).contains(&suggestions.list.len()));
         }
 
         let mut view = View::default();
-        prepare_view(&mut view, &Topology::primary_with_standbys(1)).unwrap();
+        prepare_view(&mut view, &Topology::primary_with_standbys(1), false).unwrap();
         assert!(view.suggestions.is_none());
     }
 }

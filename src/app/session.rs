@@ -48,6 +48,7 @@ enum WorkloadRequest {
     Plan(usize, WriterPlan),
     Reads(usize, ReadTargets),
     Burst(usize, u32),
+    MarkedWrite(usize),
 }
 
 /// The servers that client applications are currently routed to, and the pending request for their addresses, if any.
@@ -90,6 +91,8 @@ pub struct LabSession {
     heartbeats: BTreeMap<usize, DropGuard>,
     /// Stops the readings of the watched query.
     watch: Option<DropGuard>,
+    /// Stops the queries for the marked write.
+    search_for_write: Option<DropGuard>,
     /// Stops the probes of the failure detectors.
     detector: Option<DropGuard>,
     /// How often the nodes are probed for each group, in milliseconds.
@@ -150,6 +153,7 @@ impl LabSession {
             routings,
             heartbeats: BTreeMap::new(),
             watch: None,
+            search_for_write: None,
             detector: None,
             probe_intervals_ms: BTreeMap::new(),
             recorder,
@@ -398,6 +402,10 @@ impl LabSession {
             Effect::Writer(plan) => self.send_workload_request(WorkloadRequest::Plan(group, plan)),
             Effect::Readers(targets) => self.send_workload_request(WorkloadRequest::Reads(group, targets)),
             Effect::Burst(rows) => self.send_workload_request(WorkloadRequest::Burst(group, rows)),
+            Effect::MarkedWrite => self.send_workload_request(WorkloadRequest::MarkedWrite(group)),
+            Effect::FindWrite(id) => {
+                self.search_for_write = id.map(|id| replab_drive::spawn_search_for_write(&self.context, id));
+            }
             Effect::Heartbeat(node) => self.set_heartbeat(group, node),
             Effect::Upstream(node, upstream) => {
                 let _ = self.context.set_upstream(&node, upstream.as_ref());
@@ -657,6 +665,7 @@ async fn forward_workload_requests(context: Arc<Context>, mut requests: mpsc::Un
     while let Some(request) = requests.recv().await {
         match request {
             WorkloadRequest::Burst(group, n) => context.write_extra_rows(group, n),
+            WorkloadRequest::MarkedWrite(group) => context.write_marked_row(group),
             WorkloadRequest::Plan(group, plan) => context.set_write_plan(group, &plan).await,
             WorkloadRequest::Reads(group, targets) => context.set_read_plan(group, &targets).await,
         }

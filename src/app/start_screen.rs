@@ -8,6 +8,7 @@ use self::recordings::Substitute;
 use super::cmd::{clean, replay};
 use super::headless::RunMode;
 use super::lab_spec::LabSpec;
+use super::sandboxes;
 use super::share::Classroom;
 use super::{LabOutcome, NextScreen, open_labs_in_sequence, setup, signals, terminal};
 use crate::cli::{CleanArgs, EarlyExit, GlobalOptions, exit};
@@ -69,7 +70,9 @@ async fn open(
     notices: &mut Vec<(Tone, String)>,
 ) -> Result<LabOutcome> {
     match chosen {
-        MenuTarget::Sandbox(topology) => return open_labs_in_sequence(common, LabSpec::sandbox(*topology), mode).await,
+        MenuTarget::Sandbox(command) => {
+            return open_labs_in_sequence(common, sandboxes::spec_of(&command)?, mode).await;
+        }
         MenuTarget::Lesson(name) => {
             let mode = RunMode {
                 on_core_path: common.open_course()?.is_core_lesson(&name),

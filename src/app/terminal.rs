@@ -106,7 +106,8 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
             view.ending_stage = course.stage_ending_with(&script.name).map(|stage| stage.title.clone());
         }
     } else if !lab.shared.read_only {
-        sandboxes::prepare_view(view, &lab.shared.topology)?;
+        let has_readers = lab.first_group().readers.first.is_some();
+        sandboxes::prepare_view(view, &lab.shared.topology, has_readers)?;
     }
     Ok(())
 }

@@ -12,6 +12,9 @@ pub struct UpArgs {
     /// Number of standbys (0 to 16).
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=16))]
     pub standbys: u32,
+    /// Number of clients (1 to 64) that read from the standbys in turn.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub readers: Option<u32>,
     /// Number of primaries (2 to 4) that replicate to each other, instead of one primary with standbys.
     #[arg(long, value_name = "N", conflicts_with = "standbys", value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,

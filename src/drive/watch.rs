@@ -90,7 +90,7 @@ impl Reader {
 
 /// Opens a session on a node, if it can. The samples report why a server accepts no connection, so the reason is
 /// dropped here.
-async fn log_in(lab: Arc<Context>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
+pub(super) async fn log_in(lab: Arc<Context>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
     let Ok(control) = lab.control_connection(&node) else {
         return (node, None);
     };

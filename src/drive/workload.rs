@@ -121,6 +121,13 @@ impl Context {
         }
     }
 
+    /// Makes a group's clients write one more row, and report which one that is.
+    pub fn write_marked_row(&self, group: usize) {
+        if let Some(group) = self.lock_running_clients().get(group) {
+            group.writers.request_marked_write();
+        }
+    }
+
     /// Sends a group's writers their plan, with the current address of their server.
     pub async fn set_write_plan(&self, group: usize, plan: &WriterPlan) {
         let mut all = self.clients.configs.lock().await;

@@ -8,7 +8,7 @@ use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
 use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
-use crate::cluster::work::{client_limit, comparison, read_routing, write_results};
+use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, write_results};
 use crate::cluster::{fault_log, wording};
 use crate::commands::routing::request_command;
 use crate::commands::{admit, member, requests, trace};
@@ -34,6 +34,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin).1,
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
+        Msg::Found(id, node, is_found) => marked_write::on_answer(lab, id, node, is_found),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
@@ -71,6 +72,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         msg @ (Msg::Observed(_)
         | Msg::Tried(_)
         | Msg::Wrote(_)
+        | Msg::Marked(_)
         | Msg::Pulse(_)
         | Msg::Reads(_)
         | Msg::Phase(..)
@@ -142,10 +144,12 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
         effects.extend(client_failover::update_client_destinations(lab));
         effects.extend(client_limit::limit_clients(lab));
         effects.extend(lab.for_each_group(read_routing::route_reads));
+        effects.extend(marked_write::follow(lab));
     }
 
     if rate == MessageRate::Tick {
         lab.share_badges();
+        lab.shared.drop_outdated_conflict_row();
     }
 
     lab.close_dead_sessions();
@@ -220,6 +224,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             model.group.incidents.record_answers(model.shared.now, &answers, target);
             write_results::on_acks(model, &answers)
         }
+        Msg::Marked(id) => marked_write::on_sent(model, id),
         Msg::Pulse(pulse) => write_results::record_writer_metrics(model, pulse),
         Msg::Reads(pulse) => {
             let now = model.shared.now;
@@ -276,6 +281,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
         Msg::Open(_)
         | Msg::Watched(..)
+        | Msg::Found(..)
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Resume(_)

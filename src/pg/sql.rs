@@ -2,7 +2,7 @@
 //! it only reads, on a standby. The statements behind the user's commands are public and contain their values: the lab
 //! shows the very text that it sent.
 
-use replab_model::Lsn;
+use replab_model::{Lsn, WriteId};
 
 use super::quote::{ident, literal};
 
@@ -583,6 +583,11 @@ WHERE pg_last_wal_receive_lsn() IS NULL AND current_setting('primary_conninfo') 
 pub const INSERT: &str = "INSERT INTO replab.writes(client, seq, payload) VALUES ($1, $2, $3)";
 /// The number of the newest row of client `$1`.
 pub(super) const NEWEST: &str = "SELECT seq FROM replab.writes WHERE client = $1 ORDER BY seq DESC LIMIT 1";
+
+/// Returns a row if this write is visible.
+pub fn find_write(WriteId { client, seq }: WriteId) -> String {
+    format!("SELECT 1 FROM replab.writes WHERE client = {client} AND seq = {seq}")
+}
 
 /// The number of a client's newest row before `seq`, or 0. NULL on a standby.
 pub(super) fn newest_seq_before(client: u32, seq: u64) -> String {

@@ -94,7 +94,9 @@ fn css_class(state: LaneState) -> &'static str {
     use LaneState as S;
     match state {
         S::Primary => "lane solid primary",
-        S::Standby | S::Backup | S::Replayed | S::Renewed | S::Quorum => "lane standby",
+        S::Standby | S::Backup | S::Replayed | S::Renewed | S::Quorum | S::FreshReads | S::FewStaleReads => {
+            "lane standby"
+        }
         S::Acknowledged => "lane solid good",
         S::Archived => "lane solid standby",
         S::Lost | S::OneSided | S::Missing => "lane solid bad",
@@ -106,7 +108,10 @@ fn css_class(state: LaneState) -> &'static str {
         | S::Blocked
         | S::ForeignTimeline
         | S::RunningOut
-        | S::Degraded => "lane warn",
+        | S::Degraded
+        | S::StaleReads
+        | S::NotReceiving
+        | S::RowsDiffer => "lane warn",
         S::Diverged | S::Down | S::Failing | S::Hole | S::NoLeader | S::NoQuorum => "lane bad",
         S::Absent
         | S::Restored

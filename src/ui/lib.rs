@@ -22,6 +22,7 @@ pub use crate::widgets::rows::Shortfall;
 pub mod class;
 pub mod export;
 pub mod input;
+mod marks;
 pub mod next_lesson;
 pub mod panels;
 pub mod past;
@@ -122,7 +123,7 @@ fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
 }
 
 fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
-    // The cluster panel shows the whole lab, all other panels one group.
+    // The cluster panel and a sandbox's timeline show the whole lab, all other panels one group.
     let model = lab.group_at(view.group);
     let screen = layout::divide_screen(buf.area, lab, view);
     let (marked, unplaced) = highlight::highlighted_areas(&screen, lab, view);
@@ -144,7 +145,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
             }
         }
 
-        summary::render(buf, screen.summary, &status.situation, model, view);
+        summary::render(buf, screen.summary, &status.situation, status.subject, lab, view);
         suggestions::render(buf, screen.suggestion, model, view);
         highlight::draw_highlights(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
@@ -212,7 +213,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfal
         Panel::Writes => return writes::render(buf, area, model, view),
         Panel::Reads => return reads::render(buf, area, model, view),
         Panel::Compared => return comparison::render(buf, area, model, view),
-        Panel::Timeline => return timeline::render(buf, area, model, view),
+        Panel::Timeline => return timeline::render(buf, area, lab, view),
         Panel::Patroni => return patroni::render(buf, area, model, view),
         Panel::Slots => return slots::render(buf, area, model, view),
         Panel::Transcript => return transcript::render(buf, area, model, view),
@@ -234,6 +235,7 @@ fn frame_title(panel: Panel, model: Model, view: &View) -> Option<String> {
         Panel::Reads => title_with_group_name(&reads::title(model), model),
         Panel::Compared => comparison::title(model),
         Panel::Lag => title_with_group_name(graphs::lag_title(view), model),
+        Panel::Timeline if timeline::is_rolling(model, view) => panel.title().to_owned(),
         Panel::Timeline | Panel::Latency | Panel::Throughput | Panel::Slots => {
             title_with_group_name(panel.title(), model)
         }

@@ -35,7 +35,8 @@ pub enum Page {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MenuTarget {
     Page(Page),
-    Sandbox(Box<Topology>),
+    /// A sandbox, by its command line.
+    Sandbox(String),
     /// A lesson, by its name or path.
     Lesson(String),
     /// A recording, by its name or path.

@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::EntryKind;
+use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
 use replab_model::commands::routing::would_accept;
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::text::capitalize;
@@ -23,6 +23,7 @@ const LINGER_MS: u64 = 3_000;
 const GRACE_MS: u64 = 1_000;
 
 const NOTHING_FITS: &str = "No further suggestion fits this cluster. Press `R` to start again.";
+const ALL_DONE: &str = "That was the last suggestion. Press `R` to start again.";
 
 /// One thing to try.
 #[derive(Clone, Debug)]
@@ -40,7 +41,7 @@ pub struct Suggestion {
 #[derive(Clone, Debug)]
 pub struct Suggestions {
     pub list: Vec<Suggestion>,
-    /// What to say after the last one.
+    /// What to say after the last one, until the user's next command.
     pub closing_text: String,
     /// What must hold for that text to be true.
     pub closing_needs: Vec<Condition>,
@@ -54,6 +55,8 @@ pub struct Suggestions {
     /// Since when the current one hasn't made sense.
     outdated_since: Option<Stamp>,
     is_closing_true: bool,
+    /// The number of the first journal entry after the closing text appeared.
+    closed_at_entry: Option<usize>,
     /// The number of the first journal entry after the previous one's effect.
     first_entry: usize,
 }
@@ -70,6 +73,7 @@ impl Suggestions {
             seen_at: None,
             outdated_since: None,
             is_closing_true: false,
+            closed_at_entry: None,
             first_entry: 0,
         }
     }
@@ -89,6 +93,7 @@ impl Suggestions {
         if shared.is_resetting() {
             self.show(0);
             self.first_open = 0;
+            self.closed_at_entry = None;
             self.first_entry = shared.journal.total_entries_written();
         } else if let Some(seen_at) = self.seen_at {
             let next = self.list.get(self.first_open);
@@ -127,16 +132,45 @@ impl Suggestions {
         let found = open.find(|(_, one)| makes_sense(one, lab) && !self.has_taken_effect(one, lab));
         self.show(found.map_or(self.list.len(), |(index, _)| index));
         self.is_closing_true = all_hold(&self.closing_needs, lab);
+
+        let is_closing = self.current().is_none() && self.is_closing_true;
+        if is_closing {
+            self.closed_at_entry
+                .get_or_insert(lab.shared.journal.total_entries_written());
+        }
+    }
+
+    /// What to say while there is nothing to try.
+    fn last_text(&self, model: Model) -> &str {
+        let is_command =
+            |entry: &JournalEntry| entry.actor != Actor::Lab && matches!(entry.kind, EntryKind::Command(_));
+        let has_moved_on = |first: usize| model.shared.journal.entries_since(first).any(is_command);
+        if self.closed_at_entry.is_some_and(has_moved_on) {
+            ALL_DONE
+        } else if self.is_closing_true {
+            &self.closing_text
+        } else {
+            NOTHING_FITS
+        }
     }
 
     fn has_taken_effect(&self, suggestion: &Suggestion, lab: &Lab) -> bool {
         if suggestion.until.is_empty() {
-            let mut entries = lab.shared.journal.entries_since(self.first_entry);
-            return entries.any(
-                |entry| matches!(&entry.kind, EntryKind::CommandDone(done) if is_suggested(done, suggestion, lab)),
-            );
+            let entries = lab.shared.journal.entries_since(self.first_entry);
+            return entries
+                .filter_map(finished_command)
+                .any(|done| is_suggested(done, suggestion, lab));
         }
         all_hold(&suggestion.until, lab)
+    }
+}
+
+/// The command that has succeeded with this entry. One for the clients does so as soon as it is accepted.
+fn finished_command(entry: &JournalEntry) -> Option<&Command> {
+    match &entry.kind {
+        EntryKind::CommandDone(command) => Some(command),
+        EntryKind::Command(command) if command.is_for_clients() => Some(command),
+        _ => None,
     }
 }
 
@@ -183,11 +217,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let width = usize::from(area.width);
     let current = all.current();
     let (label, text) = match current {
-        Some(current) => (format!("Try {}/{}", all.at + 1, all.list.len()), current.text.as_str()),
-        None if all.is_closing_true => ("Next".to_owned(), all.closing_text.as_str()),
-        None => ("Next".to_owned(), NOTHING_FITS),
+        Some(current) => ("Try", current.text.as_str()),
+        None => ("Next", all.last_text(model)),
     };
-    let mut spans = vec![widgets::badge(&label, theme.key.reversed()), Span::raw(" ")];
+    let mut spans = vec![widgets::badge(label, theme.key.reversed()), Span::raw(" ")];
     spans.extend(with_keys_marked(text, theme.key));
     widgets::lines(buf, area, prose::wrap_spans(&spans, width, 1));
 

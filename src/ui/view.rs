@@ -25,8 +25,10 @@ use crate::windows::input_line::InputLine;
 use crate::windows::sql::SqlWindow;
 
 mod sandbox;
+mod steady_estimate;
 mod toast;
 
+pub use steady_estimate::SteadyEstimate;
 pub(crate) use toast::Request;
 pub use toast::Toast;
 
@@ -310,6 +312,7 @@ pub struct View {
     /// Panels by when they were last in focus, newest first: a shared pane shows the first of its own.
     pub recent: Vec<Panel>,
     pub suggestions: Option<Suggestions>,
+    pub loss_estimate: SteadyEstimate,
     /// Whether the user has moved on since the last trace.
     pub is_trace_dismissed: bool,
     /// How many entries of the journal the view has reacted to.

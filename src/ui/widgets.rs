@@ -405,6 +405,18 @@ pub(super) fn top_rows(area: Rect, n: u16) -> Rect {
     }
 }
 
+/// The first `width` columns, and the others.
+pub(super) fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
+    let width = width.min(area.width);
+    let left = Rect { width, ..area };
+    let right = Rect {
+        x: area.x + width,
+        width: area.width - width,
+        ..area
+    };
+    (left, right)
+}
+
 pub(super) fn last_row(area: Rect) -> Rect {
     skip_top_rows(area, area.height.saturating_sub(1))
 }

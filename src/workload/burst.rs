@@ -1,18 +1,22 @@
 //! The extra writes that were asked for: how many are still to be sent, and what became of the others.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use replab_model::cluster::work::burst::Burst;
 use replab_model::cluster::work::ledger::Ack;
-use replab_model::lock_ignoring_poison;
+use replab_model::{WriteId, lock_ignoring_poison};
 
 #[derive(Debug, Default)]
 pub(super) struct BurstCounter {
     /// Every write reads this, so it isn't behind the lock.
     unsent: AtomicU64,
     latest: Mutex<Option<Progress>>,
+    /// Whether the next of these writes is to be marked.
+    marks_next: AtomicBool,
+    /// The marked write, until it is reported.
+    marked: Mutex<Option<WriteId>>,
 }
 
 #[derive(Debug)]
@@ -34,6 +38,26 @@ impl BurstCounter {
         });
         progress.burst.requested += count;
         self.unsent.fetch_add(count, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_marked_write(&self) {
+        self.marks_next.store(true, Ordering::Relaxed);
+        self.add_writes(1);
+    }
+
+    pub(super) fn has_unsent_marked_write(&self) -> bool {
+        self.marks_next.load(Ordering::Relaxed)
+    }
+
+    /// Records that a write which [`Self::try_take_one`] has allowed is being sent.
+    pub(super) fn record_attempt(&self, id: WriteId) {
+        if self.marks_next.swap(false, Ordering::Relaxed) {
+            *lock_ignoring_poison(&self.marked) = Some(id);
+        }
+    }
+
+    pub(super) fn take_marked_write(&self) -> Option<WriteId> {
+        lock_ignoring_poison(&self.marked).take()
     }
 
     pub(super) fn try_take_one(&self) -> bool {

@@ -36,7 +36,16 @@ pub(super) struct WriterClient {
     seq: u64,
     shared: Arc<WriterState>,
     assignment: watch::Receiver<WriterAssignment>,
-    retired: Arc<AtomicBool>,
+    retirement: Retirement,
+}
+
+/// When a client stops.
+#[derive(Debug)]
+pub(super) enum Retirement {
+    /// When the plan has fewer clients, which sets this flag.
+    ByPlan(Arc<AtomicBool>),
+    /// As soon as any client has sent the marked write.
+    AfterMarkedWrite,
 }
 
 enum SessionEnd {
@@ -69,14 +78,14 @@ impl WriterClient {
         number: u32,
         shared: Arc<WriterState>,
         assignment: watch::Receiver<WriterAssignment>,
-        retired: Arc<AtomicBool>,
+        retirement: Retirement,
     ) -> Self {
         Self {
             number,
             seq: 0,
             shared,
             assignment,
-            retired,
+            retirement,
         }
     }
 
@@ -116,7 +125,11 @@ impl WriterClient {
     }
 
     fn should_stop(&self) -> bool {
-        self.retired.load(Ordering::Relaxed) || self.shared.shutdown.is_cancelled()
+        let is_retired = match &self.retirement {
+            Retirement::ByPlan(flag) => flag.load(Ordering::Relaxed),
+            Retirement::AfterMarkedWrite => !self.shared.burst.has_unsent_marked_write(),
+        };
+        is_retired || self.shared.shutdown.is_cancelled()
     }
 
     async fn log_in(
@@ -279,6 +292,10 @@ impl WriterClient {
         }
 
         self.seq = id.seq;
+        if permit == Permit::Burst {
+            self.shared.burst.record_attempt(id);
+        }
+
         let mut classifier = Classifier::default();
         let exchange = async {
             session.wire.send(session.insert.message_for_seq(id.seq)).await?;
@@ -390,7 +407,7 @@ mod tests {
             until: shared.shutdown.child_token(),
         })
         .1;
-        let mut client = WriterClient::new(1, Arc::clone(shared), assignment, Arc::default());
+        let mut client = WriterClient::new(1, Arc::clone(shared), assignment, Retirement::ByPlan(Arc::default()));
         client.seq = last_seq;
         tokio::spawn(client.run());
 

@@ -119,6 +119,8 @@ pub enum WriterEvent {
     ServerMessage(String),
     /// The progress of a burst, whenever more of its writes have a result.
     Burst(Burst),
+    /// This is the write that [`Writers::request_marked_write`] has asked for.
+    Marked(WriteId),
 }
 
 /// The running writers. Dropping it ends them; [`Writers::stop`] also waits for their last events.
@@ -164,6 +166,13 @@ impl Writers {
     pub fn request_write_burst(&self, count: u64) {
         self.shared.burst.add_writes(count);
         // Wakes the writers' thread.
+        self.thread.plan.send_modify(|_| {});
+    }
+
+    /// Asks for a burst of one write, which is reported as [`WriterEvent::Marked`]. If all clients are waiting for their
+    /// commits, one more logs in for it.
+    pub fn request_marked_write(&self) {
+        self.shared.burst.add_marked_write();
         self.thread.plan.send_modify(|_| {});
     }
 

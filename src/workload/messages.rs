@@ -131,6 +131,7 @@ impl WriterMetrics {
                     return vec![Msg::FirstAck(node)];
                 }
             }
+            WriterEvent::Marked(id) => return vec![Msg::Marked(id)],
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),
             WriterEvent::InFlight(writes) => {
                 let row = |(WriteId { client, seq }, ms)| InFlight {

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout, timeout_at};
 
-use crate::client::WriterClient;
+use crate::client::{Retirement, WriterClient};
 use crate::shared::{WriterAssignment, WriterState};
 use crate::{WriterConfig, WriterEvent};
 
@@ -53,6 +53,7 @@ async fn scale_clients_to_plan(
         until: shared.shutdown.child_token(),
     });
     let mut retire_flags: Vec<Arc<AtomicBool>> = Vec::new();
+    let mut extra_client: Option<AbortHandle> = None;
     loop {
         let mut wanted = assignment.borrow().plan.clients as usize;
         if wanted == 0 && shared.burst.is_pending() {
@@ -63,17 +64,22 @@ async fn scale_clients_to_plan(
             retired.store(true, Ordering::Relaxed);
         }
 
+        let mut start_client = |retirement| {
+            let client = WriterClient::new(next_client, Arc::clone(shared), assignment.subscribe(), retirement);
+            next_client += 1;
+            clients.spawn(client.run())
+        };
         while retire_flags.len() < wanted {
             let retired = Arc::default();
-            let client = WriterClient::new(
-                next_client,
-                Arc::clone(shared),
-                assignment.subscribe(),
-                Arc::clone(&retired),
-            );
-            clients.spawn(client.run());
+            start_client(Retirement::ByPlan(Arc::clone(&retired)));
             retire_flags.push(retired);
-            next_client += 1;
+        }
+
+        // While all clients are waiting for their commits, the marked write needs a session of its own.
+        let (_, in_flight) = shared.pending.connected_and_in_flight(None);
+        let has_extra_client = extra_client.as_ref().is_some_and(|client| !client.is_finished());
+        if shared.burst.has_unsent_marked_write() && in_flight >= wanted && !has_extra_client {
+            extra_client = Some(start_client(Retirement::AfterMarkedWrite));
         }
 
         // Wakes the retired ones.
@@ -131,6 +137,7 @@ async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<W
 /// Sends what is due. None: the receiver is closed. Some(true): more will be due later, even without new records.
 async fn send_due_events(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
     let (mut due, more) = shared.pending.take_events_and_more_due(Instant::now());
+    due.extend(shared.burst.take_marked_write().map(WriterEvent::Marked));
     due.extend(shared.burst.take_progress().map(WriterEvent::Burst));
     for event in due {
         events.send(event).await.ok()?;

@@ -209,12 +209,29 @@ fn screenshot_positions_every_character() {
         .iter()
         .map(|row| row.iter().collect::<String>().trim_end().to_owned())
         .collect();
-    assert_eq!(lines, rows(&screen(Stamp(12_500_000), false)));
+    // Blocks are rectangles, because a font's blocks leave stripes.
+    let without_blocks = |row: &String| row.replace(|c| ('▁'..='▉').contains(&c), " ").trim_end().to_owned();
+    let shown = rows(&screen(Stamp(12_500_000), false));
+    assert_eq!(lines, shown.iter().map(without_blocks).collect::<Vec<_>>());
+    assert_ne!(lines, shown);
     let colours = document
         .descendants()
         .filter_map(|n| n.attribute("fill"))
         .collect::<std::collections::BTreeSet<_>>();
     assert!(colours.len() > 5, "{colours:?}");
+}
+
+#[lab_test]
+fn moving_picture_shows_its_last_frame_where_animation_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = [
+        "export", LESSON, "--svg", "5s", "--svg", "9s", "--svg", "30s", "--moving", "-o", "-",
+    ];
+    let svg = stdout_of_success(&replab(&words, dir.path()));
+    let document = roxmltree::Document::parse(&svg).unwrap();
+    let frames = document.descendants().filter(|node| node.has_tag_name("g"));
+    let visibility: Vec<_> = frames.filter_map(|frame| frame.attribute("visibility")).collect();
+    assert_eq!(visibility, ["hidden", "hidden", "visible"]);
 }
 
 #[lab_test]

@@ -30,11 +30,11 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
     until_read(&terminal, "a → b streaming");
     until_read(&terminal, "b → a streaming");
     terminal.command("conflict update-update a b");
-    until_read(&terminal, "a and b have diverged: 1 row");
-    until_read(
-        &terminal,
-        "a has \"changed by b\" from b, b has \"changed by a\" from a; neither writer knew the other's value",
-    );
+    terminal.until("each primary with the other's value", |screen| {
+        let (_, rows) = screen.split_once("◆ a primary")?;
+        let (a, b) = rows.split_once("◆ b primary")?;
+        (a.contains("≠ changed by b") && b.contains("≠ changed by a")).then_some(())
+    });
     terminal.command("resolve a b keep a");
     terminal.until_text("yes, do it");
     terminal.keys("y");

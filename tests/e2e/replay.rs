@@ -175,6 +175,7 @@ fn hostile() -> Vec<Vec<u8>> {
         script: Some(script),
         read_only: false,
         writer: WriterPlan::default(),
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
     };

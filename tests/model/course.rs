@@ -358,16 +358,16 @@ fn a_subscription_by_hand_is_drawn_with_its_state() {
         )
     };
     let before = drawn_at("sql a CREATE PUBLICATION");
-    assert!(!before.contains("━▶") && !before.contains("━✖"), "{before}");
+    assert!(before.matches("not subscribed").count() == 2, "{before}");
     let working = drawn_at("sql a UPDATE");
-    assert!(working.contains("━▶") && working.contains("streaming"), "{working}");
+    assert!(working.contains("▶ streaming"), "{working}");
     let failing = drawn_at(r#"shell b psql -Atc "SELECT apply_error_count"#);
     assert!(
-        failing.contains("━✖") && failing.contains("b can't apply what a wrote"),
+        failing.contains("✖ can't apply") && failing.contains("b can't apply what a wrote"),
         "{failing}"
     );
     let dropped = drawn_at("sql b INSERT");
-    assert!(!dropped.contains("━▶") && !dropped.contains("━✖"), "{dropped}");
+    assert!(dropped.matches("not subscribed").count() == 2, "{dropped}");
 }
 
 /// The recorded Patroni demotes the old leader, while the lesson is held at the learner's turn.

@@ -149,6 +149,7 @@ fn screen_shows_the_highlighted_group() {
         }),
         read_only: false,
         writer: WriterPlan::default(),
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
     };

@@ -25,6 +25,7 @@ mod layers;
 mod lesson;
 mod losses;
 mod markdown;
+mod marked_write;
 mod masters;
 mod patroni;
 mod psql_script;

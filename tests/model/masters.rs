@@ -204,6 +204,30 @@ fn drawn(label: &str, lab: &Lab) {
     }
 }
 
+/// The groups in whose column a primary's bars have this character, at 200x50.
+fn cells_of(lab: &Lab, primary: &str, symbol: char) -> Vec<&'static str> {
+    let screen = picture(&lab.model, &view(), (200, 50));
+    let lines: Vec<&str> = screen.lines().collect();
+    let column_of = |line: &str, text: &str| Some(line[..line.find(text)?].chars().count());
+    let title = lines
+        .iter()
+        .position(|line| line.contains(&format!("◆ {primary} primary")));
+    let bars = lines[title.unwrap() + 1];
+
+    let groups = ["a", "b", "c", "d"];
+    let starts = groups.map(|group| Some(column_of(&format!("{} ", lines[3]), &format!(" {group} "))? + 1));
+    let group_at = |column: usize| {
+        groups[starts
+            .iter()
+            .rposition(|start| start.is_some_and(|at| at <= column))
+            .unwrap()]
+    };
+    let found = bars.chars().enumerate().filter(|(_, c)| *c == symbol);
+    let mut found: Vec<&str> = found.map(|(column, _)| group_at(column)).collect();
+    found.dedup();
+    found
+}
+
 #[test]
 fn all_groups_are_drawn_with_their_subscriptions() {
     let mut lab = masters(2, 1);
@@ -212,33 +236,14 @@ fn all_groups_are_drawn_with_their_subscriptions() {
     let mut lab = masters(4, 1);
     lab.command_ok("cut a c");
     drawn("four", &lab);
-    let matrix = picture(&lab.model, &view(), (80, 24));
-    let row = |from: &str| {
-        matrix
-            .lines()
-            .find(|line| line.contains(&format!("◆ {from} primary")))
-            .unwrap()
-    };
-
-    let cells = |from| {
-        row(from)
-            .chars()
-            .take(34)
-            .filter(|c| "·▶╳".contains(*c))
-            .collect::<String>()
-    };
-
-    assert_eq!(
-        ["a", "b", "c", "d"].map(cells),
-        ["·▶╳▶", "▶·▶▶", "╳▶·▶", "▶▶▶·"],
-        "{matrix}"
-    );
+    let cuts = ["a", "b", "c", "d"].map(|to| cells_of(&lab, to, '╳'));
+    assert_eq!(cuts, [vec!["c"], vec![], vec!["a"], vec![]]);
     drawn("three", &masters(3, 0));
 }
 
-/// Each server sends to its neighbour only: three arrows in one direction, and a cut is on its own arrow.
+/// Each server sends to its neighbour only, and a cut is on its own bar.
 #[test]
-fn ring_is_drawn_as_a_ring() {
+fn a_ring_has_bars_only_for_its_subscriptions() {
     let mut topology = Topology::with_primaries(3, 0);
     topology
         .subscriptions
@@ -256,16 +261,49 @@ fn ring_is_drawn_as_a_ring() {
         );
     }
 
+    let bars = ["a", "b", "c"].map(|to| cells_of(&lab, to, '█'));
+    assert_eq!(bars, [["a", "c"], ["a", "b"], ["b", "c"]]);
     lab.command_ok("cut c a");
-    let drawn = picture(&lab.model, &view(), (80, 24));
-    let cluster: String = drawn
-        .lines()
-        .skip(3)
-        .take(8)
-        .flat_map(|line| line.chars().take(34))
-        .collect();
-    assert_eq!(cluster.matches('╳').count(), 1, "{drawn}");
-    assert_snapshot!("ring_cut_80x24", drawn);
+    assert_eq!(
+        ["a", "b", "c"].map(|to| cells_of(&lab, to, '╳')),
+        [vec!["c"], vec![], vec![]]
+    );
+}
+
+#[test]
+fn a_bar_has_a_length_only_with_a_heartbeat() {
+    let mut lab = masters(2, 0);
+    lab.wait_ms(2_000);
+    sample_all(&mut lab, 3_000, 0);
+    assert_eq!(
+        (cells_of(&lab, "a", '█'), cells_of(&lab, "a", '·')),
+        (vec!["a", "b"], vec!["b"])
+    );
+
+    lab.command("heartbeat off");
+    sample_all(&mut lab, 3_000, 0);
+    assert_eq!(
+        (cells_of(&lab, "a", '█'), cells_of(&lab, "a", '·')),
+        (vec!["a"], vec![])
+    );
+}
+
+#[test]
+fn the_lag_of_a_subscription_leaves_out_the_time_between_beats() {
+    let mut lab = masters(2, 0);
+    let mut lags_ms = Vec::new();
+    for age_ms in [170, 90, 140, 85, 165, 120, 900, 90] {
+        sample_all(&mut lab, age_ms, 0);
+        lags_ms.push(lab.model.shared.subscription_status[0].lag_us.unwrap() / 1_000);
+    }
+    assert_eq!(lags_ms, [70, 70, 70, 70, 70, 70, 800, 90]);
+}
+
+#[test]
+fn beyond_four_primaries_each_has_the_bar_of_its_worst_origin() {
+    let mut lab = masters(5, 0);
+    lab.command_ok("cut a e");
+    assert_snapshot!("five_80x24", picture(&lab.model, &view(), (80, 24)));
 }
 
 #[test]

@@ -30,6 +30,7 @@ fn lab_config(standbys: u32) -> LabConfig {
         script: None,
         read_only: false,
         writer: WriterPlan::default(),
+        readers: None,
         disk_floor: 0,
         rules: Rules::default(),
     }

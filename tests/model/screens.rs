@@ -176,9 +176,8 @@ fn read_from(mut model: Lab) -> Lab {
 
 #[test]
 fn reads() {
-    both("reads", &read_from(crate::support::models::loaded()), &view());
-    let mut at_reads = view();
-    at_reads.focus_on(Panel::Reads);
+    let at_reads = at_panel(Panel::Reads);
+    both("reads", &read_from(crate::support::models::loaded()), &at_reads);
     both(
         "reads_beside_a_lesson",
         &read_from(crate::support::models::lesson()),
@@ -187,7 +186,7 @@ fn reads() {
     let mut unserved = read_from(crate::support::models::loaded());
     unserved.groups[0].readers.targets.nodes.clear();
     unserved.groups[0].readers.pulse.last_error = Some("s1: no answer to the login attempt within 3 s".into());
-    assert!(picture(&unserved, &view(), (160, 45)).contains("(no server responding)"));
+    assert!(picture(&unserved, &at_reads, (160, 45)).contains("(no server responding)"));
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod failover;
 mod generated;
 mod lab;
 mod links;
+mod marked_write;
 mod masters;
 mod matrix;
 mod mismatches;

@@ -207,7 +207,7 @@ impl Walk {
             ..Expected::default()
         };
         let mut view = View::default();
-        replab::app::sandboxes::prepare_view(&mut view, topology).unwrap();
+        replab::app::sandboxes::prepare_view(&mut view, topology, false).unwrap();
         harness.psql(&primary, guidance::CREATE_OWN_TABLE).await;
         Self {
             view: RefCell::new(view),

@@ -205,7 +205,7 @@ impl WriterTotals {
                 }
             }
             WriterEvent::InFlight(waiting) => self.waiting = waiting,
-            WriterEvent::FirstAck(_) | WriterEvent::Burst(_) => {}
+            WriterEvent::FirstAck(_) | WriterEvent::Burst(_) | WriterEvent::Marked(_) => {}
             WriterEvent::Clients(states) => self.states.extend(states),
             WriterEvent::ServerMessage(reported) => self.reported.push(reported),
             WriterEvent::Latency(latency) => self.latencies += latency.count,

@@ -229,6 +229,7 @@ impl Harness {
             script,
             read_only: false,
             writer,
+            readers: None,
             disk_floor: 0,
             rules: Rules::default(),
         };

@@ -52,6 +52,7 @@ impl Lab {
             }),
             read_only: false,
             writer: WriterPlan::default(),
+            readers: None,
             disk_floor: 0,
             rules: Rules::default(),
         };

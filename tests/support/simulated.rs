@@ -72,6 +72,7 @@ impl Lab {
             script,
             read_only: false,
             writer: WriterPlan::default(),
+            readers: None,
             disk_floor,
             rules: Rules::default(),
         };

@@ -26,13 +26,13 @@ use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::ledger::{Ack, IdRange, WriteIds};
 use crate::cluster::work::node_rows::ClusterReading;
-use crate::cluster::work::readers::{ReadPulse, ReadTargets};
+use crate::cluster::work::readers::{ReadPulse, ReadTargets, ReaderPlan};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
 use crate::lessons::script::{Bookmark, ExperimentRequest, GoalQuery, QueryRun, Script, TestFailure};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
-use crate::{ExactStep, Lsn, NodeName, OpId};
+use crate::{ExactStep, Lsn, NodeName, OpId, WriteId};
 
 /// What the first message says about the lab.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -51,6 +51,9 @@ pub struct LabConfig {
     pub read_only: bool,
     /// The writer's first plan.
     pub writer: WriterPlan,
+    /// The readers that the lab starts with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readers: Option<ReaderPlan>,
     /// The writer stops when the disk of the nodes' data has fewer free bytes; 0 turns that off.
     pub disk_floor: u64,
     /// The version as it is recorded. `Rules::of` also recognises the versions from before this field.
@@ -380,6 +383,10 @@ pub enum Msg {
     Tried(Vec<IdRange>),
     /// These writes were answered.
     Wrote(Vec<(IdRange, Ack)>),
+    /// This is the write that [`Effect::MarkedWrite`] has asked for.
+    Marked(WriteId),
+    /// Whether a read on this node finds the marked write; None if the node has stopped answering.
+    Found(WriteId, NodeName, Option<bool>),
     Pulse(WriterPulse),
     Reads(ReadPulse),
     /// A slow operation reached this phase, on one node or as a whole. An empty text ends the phase.
@@ -468,6 +475,10 @@ pub enum Effect {
     Readers(ReadTargets),
     /// Send this many single writes now.
     Burst(u32),
+    /// Send one write now, even if all clients are waiting for their commits; `Msg::Marked` answers it.
+    MarkedWrite,
+    /// Keep asking every node for this write, and send `Msg::Found` when an answer changes; None stops that.
+    FindWrite(Option<WriteId>),
     /// Send the heartbeat to this node; None stops it.
     Heartbeat(Option<NodeName>),
     /// Samples show that this node follows another one now, or none.

@@ -1,5 +1,6 @@
 //! Several primaries that get each other's writes by logical replication.
 
+pub mod conflict_row;
 pub mod delivery;
 pub mod differences;
 pub mod row_changes;

@@ -121,6 +121,9 @@ impl CommandHandler for SharedRowsCommand {
             model
                 .shared
                 .record_comparison(self.named_groups(), self.named_tables(), copies);
+            model
+                .shared
+                .record_conflict_row(self.named_groups(), conflict_of(ended.outcome));
             let sides = self.named_groups().each_ref();
             if self.named_tables() == Some(ALL_TABLES) {
                 model.shared.record_full_diff(sides, copies, self.replaced_group());
@@ -194,6 +197,14 @@ fn diff_result_of(output: &OpOutput) -> Option<&DiffResult> {
         OpOutput::Contended(contest) => Some(&contest.copies),
         OpOutput::Diffed(copies) => Some(copies),
         _ => None,
+    }
+}
+
+fn conflict_of(output: &OpOutput) -> Option<&ConflictOutcome> {
+    if let OpOutput::ConflictMade(outcome) = output {
+        Some(outcome)
+    } else {
+        None
     }
 }
 

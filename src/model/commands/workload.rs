@@ -47,10 +47,12 @@ impl CommandHandler for WorkloadCommand {
             }
             Self::Write(n) => {
                 model.writer.is_burst_from_lesson = origin == CommandOrigin::Script;
-                return Ok(Started::Immediate(
-                    describe_command(model.view(), self),
-                    vec![Effect::Burst(*n)],
-                ));
+                let effect = if *n == 1 && model.view().can_mark_write() {
+                    Effect::MarkedWrite
+                } else {
+                    Effect::Burst(*n)
+                };
+                return Ok(Started::Immediate(describe_command(model.view(), self), vec![effect]));
             }
             Self::Target(node) => {
                 model.group.writer.follows = node.is_none();

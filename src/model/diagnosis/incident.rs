@@ -2,7 +2,7 @@
 //! bounded.
 //!
 //! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, `archive` the lanes of the WAL
-//! archive, and `diagram` puts an incident on an axis.
+//! archive, `sandbox_lanes` those of readers and subscriptions, and `diagram` puts an incident on an axis.
 
 use acks::{AckLog, AckPeriod};
 use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
@@ -18,6 +18,7 @@ pub mod acks;
 pub mod archive;
 pub mod diagram;
 pub mod lanes;
+mod sandbox_lanes;
 
 /// The log keeps at most this many incidents, and as many outages and losses.
 const MAX_KEPT: usize = 128;
@@ -85,6 +86,9 @@ pub struct Loss {
 pub struct IncidentLog {
     /// In the order in which they are drawn.
     pub lanes: Vec<Lane>,
+    /// A node's lane here covers its lane in `lanes`, wherever it has a state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    sandbox_lanes: Vec<Lane>,
     /// Oldest first, like the next two.
     pub incidents: Vec<Incident>,
     pub outages: Vec<Outage>,
@@ -120,6 +124,7 @@ pub(crate) fn record_changes(model: &mut ModelMut) {
         log.follow_nodes(model.view());
         log.follow_patroni(model.view());
         log.follow_clients(model.view());
+        log.follow_sandbox_lanes(model.view());
         log.record_rejoin(model.view());
         log.record_handover(model.view());
         log.record_losses(model.view());
@@ -216,7 +221,7 @@ impl IncidentLog {
             return;
         }
 
-        for lane in &mut self.lanes {
+        for lane in self.lanes.iter_mut().chain(&mut self.sandbox_lanes) {
             lane.enter(self.now, LaneState::Absent, None);
         }
         for incident in &mut self.incidents {

@@ -13,9 +13,11 @@
 use crate::cluster::failover::lost_writes::{CountedLoss, EarlierLoss};
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
+use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::symptom::{Badge, Level};
 use crate::cluster::work::ledger;
 use crate::cluster::work::loss_estimate::LossEstimate;
+use crate::cluster::work::stale_share::StaleShare;
 use crate::cluster::work::verdict::Verification;
 use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
 
@@ -45,6 +47,10 @@ pub enum Situation {
     LostWrites(Option<Failover>, Loss),
     /// This failover is not known to have lost an acknowledged write.
     FailedOver(Failover, Loss),
+    /// The group's primary is down, and its clients write to this group meanwhile.
+    ClientsMoved(GroupName),
+    /// So many of the latest reads have missed acknowledged writes.
+    StaleReads(StaleShare),
     /// The clients can write, but something is wrong. The list is never empty.
     Fault(Vec<Trouble>),
     Ok,
@@ -127,8 +133,10 @@ impl Situation {
             Self::WentBack(_) => 6,
             Self::LostWrites(..) => 7,
             Self::FailedOver(..) => 8,
-            Self::Fault(_) => 9,
-            Self::Ok => 10,
+            Self::ClientsMoved(_) => 9,
+            Self::StaleReads(_) => 10,
+            Self::Fault(_) => 11,
+            Self::Ok => 12,
         }
     }
 
@@ -140,7 +148,7 @@ impl Situation {
             | Self::WritesFail
             | Self::WentBack(_)
             | Self::LostWrites(..) => Severity::Suffering,
-            Self::Stale(_) | Self::Fault(_) => Severity::AtRisk,
+            Self::Stale(_) | Self::ClientsMoved(_) | Self::StaleReads(_) | Self::Fault(_) => Severity::AtRisk,
             Self::Resetting | Self::FailedOver(..) => Severity::Notice,
             Self::Ok => Severity::Fine,
         }
@@ -185,10 +193,13 @@ impl Model<'_> {
         }
     }
 
-    /// None if the clients can write, and nothing has happened to their writes.
+    /// None if the clients can write where they should, and nothing has happened to their writes or reads.
     fn situation_of_clients(self) -> Option<Situation> {
         if let Some(primaries) = self.split_brain_primaries() {
             return Some(Situation::SplitBrain(primaries.into_iter().cloned().collect()));
+        }
+        if let Some(host) = &self.writer.away {
+            return Some(Situation::ClientsMoved(host.clone()));
         }
         if self.lacks_primary() {
             return Some(Situation::NoPrimary(self.primary.clone()));
@@ -206,8 +217,14 @@ impl Model<'_> {
         }
         match self.server_ahead_of_restored_primary() {
             Some(ahead) if !self.shared.hides_faults() => Some(Situation::WentBack(ahead.name.clone())),
-            _ => self.recent_result(),
+            _ => self.recent_result().or_else(|| self.stale_reads()),
         }
+    }
+
+    /// A lesson may ask how many reads are stale, so only a sandbox says it.
+    fn stale_reads(self) -> Option<Situation> {
+        let share = self.readers.latest.share()?;
+        (share.is_notable() && self.shared.script.is_none()).then_some(Situation::StaleReads(share))
     }
 
     /// Whether neither the primary nor the server that the clients write to accepts writes.

@@ -42,6 +42,8 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         )
         | Msg::Tried(_)
         | Msg::Wrote(_)
+        | Msg::Marked(_)
+        | Msg::Found(..)
         | Msg::Pulse(_)
         | Msg::Reads(_)
         | Msg::Of(..) => vec![0],

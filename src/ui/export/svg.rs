@@ -55,7 +55,7 @@ pub fn render_svg(buffer: &Buffer, theme: &Theme) -> String {
     page.finish()
 }
 
-/// A looping animation of frames of one size, each shown for `seconds`.
+/// A looping animation of frames of one size, each shown for `seconds`. Where animation is off, it shows the last frame.
 pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     let Some(first) = buffers.first() else {
         return String::new();
@@ -68,12 +68,15 @@ pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     // One share of the time each: `step-end` has nothing between visible and hidden.
     let share = 100.0 / f64::from(count);
     let style = format!(
-        "g{{visibility:hidden;animation:turn {total_seconds}s infinite step-end}}\
-         @keyframes turn{{0%{{visibility:visible}}{share:.3}%{{visibility:hidden}}}}"
+        "g{{animation:turn {total_seconds}s infinite step-end}}@media(prefers-reduced-motion){{g{{animation:none}}}}\
+         @keyframes turn{{0%{{visibility:visible}}{share:.3}%,100%{{visibility:hidden}}}}"
     );
     page.text_element("style", &[], &style);
-    for (buffer, delay) in buffers.iter().zip((0..).step_by(seconds as usize)) {
-        page.open("g", &[("style", &format!("animation-delay:{delay}s"))]);
+    for (number, buffer) in (0..).zip(buffers) {
+        // A negative delay starts the animation at once, at the point where this frame isn't shown yet.
+        let delay = format!("animation-delay:-{}s", total_seconds - number * seconds);
+        let visibility = if number + 1 == count { "visible" } else { "hidden" };
+        page.open("g", &[("style", &delay), ("visibility", &visibility)]);
         draw(&mut page, buffer, theme);
         page.close();
     }
@@ -94,6 +97,7 @@ fn start_svg_document(buffer: &Buffer, theme: &Theme) -> Markup {
             ("viewBox", &view_box),
             ("font-family", &fonts),
             ("font-size", &14),
+            ("shape-rendering", &"crispEdges"),
         ],
     );
 
@@ -169,17 +173,39 @@ impl CellRun<'_> {
     /// Word by word: a renderer may know only the first of an element's positions (librsvg does).
     fn draw_text(&self, page: &mut Markup, y: usize) {
         let mut first = self.first;
-        for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
-            if !is_blank(&cells[0]) {
-                let word = CellRun {
-                    first,
-                    style: self.style,
-                    cells,
-                };
-                word.draw_word(page, y);
+        let is_same_kind = |a: &Cell, b: &Cell| is_blank(a) == is_blank(b) && block_size(a) == block_size(b);
+        for cells in self.cells.chunk_by(is_same_kind) {
+            let part = CellRun {
+                first,
+                style: self.style,
+                cells,
+            };
+            if let Some(size) = block_size(&cells[0]) {
+                part.draw_blocks(page, y, size);
+            } else if !is_blank(&cells[0]) {
+                part.draw_word(page, y);
             }
             first += cells.len();
         }
+    }
+
+    /// A font's blocks don't fill their cells, and would leave stripes in a bar or a graph.
+    fn draw_blocks(&self, page: &mut Markup, y: usize, (width, height): (f64, f64)) {
+        let x = x_position(self.first);
+        let top = (y + 1) as f64 * HEIGHT - height * HEIGHT;
+        let width = format!("{:.1}", ((self.cells.len() - 1) as f64 + width) * WIDTH);
+        let height = height * HEIGHT;
+        let fill = hex_colour(self.style.fg);
+        page.empty_element(
+            "rect",
+            &[
+                ("x", &x),
+                ("y", &top),
+                ("width", &width),
+                ("height", &height),
+                ("fill", &fill),
+            ],
+        );
     }
 
     /// Every character has its own position, so that no font's widths move the next one.
@@ -204,6 +230,15 @@ impl CellRun<'_> {
         }
 
         page.text_element("text", &attributes, &text);
+    }
+}
+
+/// The share of a cell's width and height that a block fills from its lower left corner; None for other characters.
+fn block_size(cell: &Cell) -> Option<(f64, f64)> {
+    match cell.symbol().chars().next()? {
+        '▉' => Some((0.875, 1.0)),
+        block @ '▁'..='█' => Some((1.0, f64::from(u32::from(block) - u32::from('▀')) / 8.0)),
+        _ => None,
     }
 }
 

@@ -154,7 +154,7 @@ pub const TABLE: &[KeyBinding] = &[
     Writes
         .new_binding(&[C('1')], "write", Action(|_, _| Ok(WorkloadCommand::Write(1).into())))
         .hint(13)
-        .help("one write now"),
+        .help("write one row, and follow it to every server"),
     Writes
         .new_binding(&[C('r')], "trace", Action(|_, _| Ok(TraceCommand::Commit.into())))
         .hint(8)
@@ -266,7 +266,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("maximise the focused panel, or restore it"),
     Navigation
         .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
-        .help("projector view: show one sentence in large letters, and the focused or highlighted panel"),
+        .help("projector view: show the main sentence in large letters"),
     Navigation
         .new_binding(
             &[C('b')],
@@ -279,7 +279,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("show the exact steps behind a journal entry; in other panels, zoom"),
     Navigation
         .new_binding(&[C('g')], "group", Navigate(select_next_group))
-        .help("show the next group, if the lab has several"),
+        .help("select the next group, if the lab has several"),
     Navigation
         .new_binding(&[Key::Esc], "back", Navigate(close_zoom_or_reset_focus))
         .help("close the window, leave zoom, or clear the selection"),

@@ -63,24 +63,36 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
 
     let rest = widgets::lines(buf, inner, top);
     let chart = stale_reads_chart(&model.readers, model.shared.now.0, width, theme);
-    let table_height = 1 + model.readers.nodes.len() as u16;
+    let table_height = HEAD_LINES + model.readers.nodes.len() as u16;
     widgets::line(buf, widgets::skip_top_rows(rest, table_height), chart);
     draw_server_table(buf, rest, model, view)
 }
 
-/// The last column is left out in a narrow panel.
-const WIDTHS: [u16; 7] = [5, 7, 5, 5, 7, 5, 12];
-const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% see it"];
+/// The columns of the table. A narrow panel has less room for the name and the count, and leaves the last column out.
+const WIDTHS: [u16; 7] = [6, 9, 6, 7, 7, 10, 13];
+const NARROW_WIDTHS: [u16; 6] = [3, 6, 5, 6, 6, 9];
+const MIN_WIDTH_FOR_ALL: u16 = 64;
+const HEAD_LINES: u16 = 2;
+const HEADS: [[&str; 7]; HEAD_LINES as usize] = [
+    ["", "all", "stale", "writes", "oldest", "went back", "99% of reads"],
+    ["", "reads", "reads", "lacked", "missed", "in time", "see a write"],
+];
 
 /// A row for each server below the heads of the columns.
 fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
     let theme = &view.theme;
     let nodes = &model.readers.nodes;
-    let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
-    let heads = HEADS.map(|head| Span::styled(head, theme.dim));
-    widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, heads));
+    let widths: &[u16] = if area.width >= MIN_WIDTH_FOR_ALL {
+        &WIDTHS
+    } else {
+        &NARROW_WIDTHS
+    };
+    for (heads, line) in HEADS.iter().zip(area.rows()) {
+        let heads = heads.map(|head| Span::styled(head, theme.dim));
+        widgets::draw_row(buf, line, &widgets::table_row_cells(widths, 1, heads));
+    }
 
-    let body = widgets::skip_top_rows(area, 1);
+    let body = widgets::skip_top_rows(area, HEAD_LINES);
     let ranked = nodes
         .iter()
         .map(|(name, tally)| (Importance::essential_if(tally.stale > 0), (name, tally)));

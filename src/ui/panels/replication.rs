@@ -13,6 +13,7 @@ use replab_model::vocabulary::durations::format_delay;
 use replab_model::vocabulary::terms::{Stream, SyncState, WalStatus};
 use replab_model::{Lsn, Model, Node, NodeName};
 
+use crate::marks;
 use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, subscriptions};
 use crate::text::{metrics, prose};
@@ -23,12 +24,12 @@ use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, node_badge};
 
 /// The bar's pieces, from the beginning of the log to its end.
-const PIECES: [(&str, &str); 5] = [
-    ("█", "replayed"),
-    ("▓", "flushed"),
-    ("▒", "written"),
-    ("░", "sent"),
-    ("·", "not sent"),
+const PIECES: [(char, &str); 5] = [
+    (marks::REPLAYED, "replayed"),
+    (marks::FLUSHED, "flushed"),
+    (marks::WRITTEN, "written"),
+    (marks::SENT, "sent"),
+    (marks::MISSING, "not sent"),
 ];
 
 /// The bar shows at least this many bytes, so that a few don't look like a lot.
@@ -150,7 +151,7 @@ fn draw_legend(buf: &mut Buffer, pane: &Pane, theme: &Theme) {
     if area.width >= 80 {
         widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4]));
     } else if has_tabs_below {
-        widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 3]));
+        widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 1]));
     } else if area.width >= 52 {
         widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4]));
     } else {
@@ -305,7 +306,7 @@ fn lag_bar_legend(theme: &Theme, stage_indices: &[usize]) -> Line<'static> {
         let (glyph, word) = PIECES[*n];
         [
             Span::raw(" "),
-            Span::styled(glyph, theme.steps[*n]),
+            Span::styled(glyph.to_string(), theme.steps[*n]),
             span!(theme.dim; " {word}"),
         ]
     };
@@ -536,11 +537,14 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
         } else {
             theme.dim
         };
-        spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
+        spans.push(Span::styled(
+            PIECES[i].0.to_string().repeat((to - from) as usize),
+            style,
+        ));
         from = to;
     }
 
-    let not_sent = PIECES[4].0.repeat((width - from) as usize);
+    let not_sent = PIECES[4].0.to_string().repeat((width - from) as usize);
     spans.push(Span::styled(not_sent, theme.steps[4]));
     Line::from(spans)
 }

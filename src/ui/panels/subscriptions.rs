@@ -1,4 +1,4 @@
-//! Subscriptions between groups: how one is drawn, and the table of them all.
+//! The table of the subscriptions between groups.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -23,63 +23,30 @@ const NARROW: u16 = 44;
 /// `verify` counts missing rows. After this time the count is stale: it is shown with its timestamp, or hidden.
 const LIVE_MS: u64 = 5_000;
 
-/// How a subscription is drawn.
-pub(crate) struct SubscriptionArrow {
-    pub word: String,
-    /// `word` without its time, if it has one.
-    pub short_word: Option<&'static str>,
-    /// The character of its line.
-    pub line: &'static str,
-    /// Its head where it points to the right.
-    pub right_head: &'static str,
-    /// Its head where it points to the left.
-    pub left_head: &'static str,
-    pub style: Style,
-    /// Whether writes arrive, as far as is known.
-    pub is_healthy: bool,
-}
-
-impl SubscriptionArrow {
-    /// A subscription as it is now.
-    pub fn of(shared: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
-        let cut = shared.links.is_cut(
-            &LinkEnd::Node(subscription.publisher.clone()),
-            &LinkEnd::Node(subscription.subscriber.clone()),
-        );
-        let (line, [right_head, left_head], style) = match subscription.state {
-            _ if cut => ("━", ["╳"; 2], theme.bad),
-            State::Streaming => ("━", ["▶", "◀"], theme.good),
-            State::Copying => ("━", ["▷", "◁"], theme.good),
-            State::Failing => ("━", ["✖"; 2], theme.bad),
-            State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
-            State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
-        };
-
-        let (word, short_word) = match (subscription.state, subscription.age_us) {
-            _ if cut => ("cut".to_owned(), None),
-            _ if subscription.waits_for_publisher() => (format!("{} is down", subscription.publisher), None),
-            (State::Silent, Some(age)) => (format!("silent {}", metrics::format_micros(age)), Some("silent")),
-            (state, _) => (state.word().to_owned(), None),
-        };
-
-        Self {
-            word,
-            short_word,
-            line,
-            right_head,
-            left_head,
-            style,
-            is_healthy: subscription.state.is_healthy() && !cut,
-        }
+/// A subscription's state in so many columns.
+fn state_span(shared: &Shared, subscription: &SubscriptionStatus, width: u16, theme: &Theme) -> Span<'static> {
+    let [publisher, subscriber] =
+        [&subscription.publisher, &subscription.subscriber].map(|name| LinkEnd::from(name.clone()));
+    if shared.links.is_cut(&publisher, &subscriber) {
+        return Span::styled("cut", theme.bad);
     }
 
-    /// `word`, without its time if that doesn't fit into `columns`.
-    pub fn word_within(&self, columns: u16) -> String {
-        match self.short_word {
-            Some(short) if prose::width(&self.word) > usize::from(columns) => short.to_owned(),
-            _ => self.word.clone(),
+    let word = subscription.state.word();
+    let text = match (subscription.state, subscription.age_us) {
+        _ if subscription.waits_for_publisher() => format!("{publisher} is down"),
+        (State::Silent, Some(age)) => {
+            let with_time = format!("{word} {}", metrics::format_micros(age));
+            prose::first_fitting([with_time], width.into()).unwrap_or(word.to_owned())
         }
-    }
+        _ => word.to_owned(),
+    };
+    let style = match subscription.state {
+        State::Streaming | State::Copying => theme.good,
+        State::Failing => theme.bad,
+        State::Connected | State::Unseen => theme.dim,
+        State::Silent | State::Idle | State::Disabled | State::Missing => theme.warn,
+    };
+    Span::styled(text, style)
 }
 
 /// The lines of the table with its heading; 0 without subscriptions.
@@ -136,12 +103,11 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         .unwrap_or_default();
     let (visible, shortfall) = rows::lay_out(buf, widgets::skip_top_rows(area, 1), ranked, (1, 0), theme);
     for (subscription, row) in visible {
-        let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
         let texts = [
             span!("{} → {}", subscription.from, subscription.to),
-            Span::styled(arrow.word_within(widths[1] - 1), arrow.style),
+            state_span(model.shared, subscription, widths[1] - 1, theme),
             subscription
                 .age_us
                 .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),

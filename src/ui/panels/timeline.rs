@@ -8,9 +8,10 @@ use ratatui::text::Line;
 use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::diagnosis::incident::archive::{self, ArchiveLanes};
 use replab_model::diagnosis::incident::diagram::{Bar, BracketKind, Diagram, LaneRow, PositionedBracket};
-use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState, SpanDetail};
-use replab_model::{Model, Stamp};
+use replab_model::diagnosis::incident::lanes::{Lane, LaneOwner, LaneState, SpanDetail};
+use replab_model::{Lab, Model, Stamp};
 
+use crate::marks;
 use crate::panels::lesson::mentions::Mentions;
 use crate::screen::plain;
 use crate::text::prose;
@@ -21,6 +22,8 @@ use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 use crate::widgets::{self, draw_text_at};
 
 mod actions;
+mod levels;
+mod merging;
 mod rolling;
 mod sparklines;
 
@@ -44,9 +47,15 @@ pub(crate) fn needed_height(model: Model) -> u16 {
     (model.nodes.len() + 1 + archive + patroni + BRACKET_ROWS + 1 + 2) as u16
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
-    if model.shared.script.is_none() && !view.zoom {
-        rolling::render(buf, inner, model, view);
+/// Whether the panel shows the last seconds of the whole lab; else it shows an incident of one group.
+pub(crate) fn is_rolling(model: Model, view: &View) -> bool {
+    model.shared.script.is_none() && !view.zoom
+}
+
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> Shortfall {
+    let model = lab.group_at(view.group);
+    if is_rolling(model, view) {
+        rolling::render(buf, inner, lab, view);
         return 0;
     }
 
@@ -57,7 +66,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
     let inner = draw_outage_phases(buf, inner, model, theme);
 
     let (log, cursor) = log_and_cursor(model, view);
-    let area = plot_area(inner, log);
+    let area = plot_area(inner, &log.lanes);
     if area.width < 2 || area.height < 2 {
         return 1;
     }
@@ -135,8 +144,8 @@ fn log_and_cursor<'a>(model: Model<'a>, view: &'a View) -> (&'a IncidentLog, Opt
 }
 
 /// The area to the right of the lanes' names.
-fn plot_area(inner: Rect, log: &IncidentLog) -> Rect {
-    let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
+fn plot_area<'a>(inner: Rect, lanes: impl IntoIterator<Item = &'a Lane>) -> Rect {
+    let longest = lanes.into_iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
     let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
     Rect {
         x: inner.x + gutter,
@@ -259,7 +268,9 @@ fn state_appearance(state: LaneState, theme: &Theme) -> (char, char, Style) {
         LaneState::Replayed => ('◆', '═', theme.info),
         LaneState::LeftOut => ('◀', '·', theme.strong),
         LaneState::Renewed => ('═', '═', theme.good),
-        LaneState::Quorum => ('─', '─', theme.good),
+        LaneState::Quorum | LaneState::FreshReads | LaneState::FewStaleReads => ('─', '─', theme.good),
+        LaneState::StaleReads | LaneState::NotReceiving => ('▒', '▒', theme.warn),
+        LaneState::RowsDiffer => (marks::DIFFERS, '╌', theme.warn),
     }
 }
 

@@ -20,9 +20,6 @@ mod forks;
 mod graph;
 mod links;
 mod list;
-mod matrix;
-mod mesh;
-mod ring;
 mod side;
 mod strip;
 mod tree;
@@ -35,21 +32,15 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
         return strip::render(buf, area, lab, view);
     }
     if has_wal_bars(lab.first_group()) {
-        return wal_bars::render(buf, area, &NodeTree::of(lab.first_group()), view);
+        return wal_bars::render(buf, area, lab, view);
     }
 
     let inner = widgets::draw_panel_frame(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
-    let count = metrics::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
     if lab.group_count() > 1 {
-        let text = format!("{}, {count}", metrics::plural(lab.group_count(), "group"));
-        widgets::draw_top_corner_note(buf, area, Line::styled(text, view.theme.dim));
-        let is_drawing = mesh::render(buf, inner, lab, view);
-        if !is_drawing {
-            widgets::draw_bottom_corner_note(buf, area, Line::styled("too small to draw them", view.theme.dim));
-        }
-        return;
+        return wal_bars::render(buf, inner, lab, view);
     }
 
+    let count = metrics::plural(lab.first_group().nodes.len(), "node");
     let tree = NodeTree::of(lab.first_group());
     let count_width = prose::width(&count) + prose::width(" · ");
     let history_width = widgets::max_corner_note_width(area).saturating_sub(count_width);
@@ -76,9 +67,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
 }
 
-/// Whether the lab has one group, and is a sandbox or a lesson that asks for the bars. Other texts refer to boxes and arrows.
+/// Whether the bars have the whole width, without a frame: in a sandbox, or where a lesson asks for them. In other
+/// lessons, one group is drawn as boxes, because their texts refer to those.
 pub(crate) fn has_wal_bars(model: Model) -> bool {
-    model.shared.group_names.len() <= 1 && model.shared.script.as_ref().is_none_or(Script::shows_wal)
+    model.shared.script.as_ref().is_none_or(Script::shows_wal)
 }
 
 /// How a lesson draws the nodes of one group; boxes are in the order of the tree.
@@ -127,51 +119,33 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
     }
 
     if has_wal_bars(lab.first_group()) {
-        let tree = NodeTree::of(lab.first_group());
-        let rows = wal_bars::layout(&tree, area, view).into_iter();
-        return rows
-            .map(|(branch, lines)| (0, &tree.node(branch).name, lines))
-            .collect();
+        return wal_bars::node_areas(area, lab, view);
     }
-
     let inner = widgets::inside_border(area);
-    let areas_in_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
-        let found = if boxes.is_empty() {
-            list::layout(&tree, area, view)
-        } else {
-            (0..).zip(boxes).collect()
-        };
-        found
-            .into_iter()
-            .map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
-    };
-
     if lab.group_count() > 1 {
-        let parts = lab.iter().zip(mesh::layout(inner, lab, view).groups);
-        return parts
-            .flat_map(|(model, part)| areas_in_group(NodeTree::of(model), part.area, part.boxes))
-            .collect();
+        return wal_bars::node_areas(inner, lab, view);
     }
 
     let tree = NodeTree::of(lab.first_group());
-    let boxes = match Drawing::of(&tree, inner) {
-        Drawing::Upright(boxes) | Drawing::Side(boxes) => boxes,
-        Drawing::List => Vec::new(),
+    let found = match Drawing::of(&tree, inner) {
+        Drawing::Upright(boxes) | Drawing::Side(boxes) => (0..).zip(boxes).collect(),
+        Drawing::List => list::layout(&tree, inner, view),
     };
-    areas_in_group(tree, inner, boxes).collect()
+    found
+        .into_iter()
+        .map(|(at, rect)| (0, &tree.node(at).name, rect))
+        .collect()
 }
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(crate) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
-    if has_wal_bars(lab.first_group()) {
-        return lab.groups[0].node_names().map(|name| (0, name)).collect();
+    if has_wal_bars(lab.first_group()) || lab.group_count() > 1 {
+        let groups = lab.groups.iter();
+        return groups
+            .flat_map(|group| group.node_names().map(|name| (group.number, name)))
+            .collect();
     }
 
-    let mut nodes = Vec::new();
-    for model in lab.iter() {
-        for branch in NodeTree::of(model).branches {
-            nodes.push((model.number, &branch.node.name));
-        }
-    }
-    nodes
+    let branches = NodeTree::of(lab.first_group()).branches;
+    branches.iter().map(|branch| (0, &branch.node.name)).collect()
 }

@@ -35,7 +35,7 @@ const INDENT: &str = "   ";
 pub(crate) struct Status<'a> {
     pub situation: Situation,
     /// The group that the situation is about.
-    subject: Model<'a>,
+    pub subject: Model<'a>,
     /// The group that the panels show.
     model: Model<'a>,
     answer: Option<Answer>,
@@ -138,7 +138,7 @@ impl<'a> Status<'a> {
     }
 
     /// Draws an answer that must be whole over the windows and, if it needs more rows, over the panels. It avoids what
-    /// the lesson's text points at.
+    /// the lesson's text points at, and a sandbox's news avoids the servers.
     pub fn draw_whole_answer(&self, buf: &mut Buffer, screen: &ScreenLayout, view: &View, highlighted_areas: &[Rect]) {
         let Some(answer) = self.answer.as_ref().filter(|answer| answer.must_be_whole) else {
             return;
@@ -153,16 +153,31 @@ impl<'a> Status<'a> {
         }
 
         let status = screen.status;
-        widgets::clear_area(buf, status, &view.theme);
-        if prose::width(&answer.text) <= usize::from(self.answer_area(screen, view).width) {
-            return self.render(buf, screen, view);
-        }
-        self.draw_state_line(buf, widgets::top_rows(status, 1), view);
+        let text = [span!(answer.style; " {}", answer.text)];
+        let is_news_in_sandbox = view.toast.is_none() && self.model.shared.script.is_none();
+        let lower_pane = if is_news_in_sandbox {
+            screen.panes.iter().find(|pane| !pane.deck.is_empty())
+        } else {
+            None
+        };
+        let fits = prose::width(&answer.text) <= usize::from(self.answer_area(screen, view).width);
 
-        let text = span!(answer.style; " {}", answer.text);
-        let lines = prose::wrap_spans(&[text], usize::from(status.width).saturating_sub(1), 1);
-        let below_state_line = widgets::skip_top_rows(status.union(screen.body), 1);
-        let mut area = widgets::top_rows(below_state_line, lines.len() as u16);
+        widgets::clear_area(buf, status, &view.theme);
+        if fits || lower_pane.is_some() {
+            self.render(buf, screen, view);
+        } else {
+            self.draw_state_line(buf, widgets::top_rows(status, 1), view);
+        }
+        if fits {
+            return;
+        }
+
+        let room = match lower_pane {
+            Some(pane) => widgets::inside_border(pane.area),
+            None => widgets::skip_top_rows(status.union(screen.body), 1),
+        };
+        let lines = prose::wrap_spans(&text, usize::from(room.width).saturating_sub(1), 1);
+        let mut area = widgets::top_rows(room, lines.len() as u16);
         let is_free = |area: Rect| !highlighted_areas.iter().any(|marked| marked.intersects(area));
         if !is_free(area)
             && let Some(pane) = screen.pane(Panel::Lesson)

@@ -35,7 +35,7 @@ pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
     let area = |target: &HighlightTarget| match target {
         // The bars have no frame that could be marked.
         HighlightTarget::Part(ScreenPart::Wal | ScreenPart::Cluster) if has_wal_bars => cluster.map(|_| Rect::ZERO),
-        HighlightTarget::Node(name) if has_wal_bars => {
+        HighlightTarget::Node(name) if has_wal_bars || lab.group_count() > 1 => {
             Some(widgets::top_rows(topology::node_area(cluster?, lab, view, name)?, 1))
         }
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),

@@ -8,7 +8,7 @@ use crate::suggestions;
 use crate::text::large_text;
 use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
-use crate::widgets::{skip_top_rows, top_rows};
+use crate::widgets::{skip_top_rows, split_columns, top_rows};
 
 pub(crate) mod lesson;
 mod sandbox;
@@ -92,6 +92,7 @@ pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout 
 
     let mut allocator = PaneAllocator {
         panes: Vec::new(),
+        lab,
         model,
         view,
         status,
@@ -132,21 +133,11 @@ fn split_rows(area: Rect, height: u16) -> (Rect, Rect) {
     (top_rows(area, height), skip_top_rows(area, height))
 }
 
-/// The first `width` columns, and the others.
-fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
-    let width = width.min(area.width);
-    let left = Rect { width, ..area };
-    let right = Rect {
-        x: area.x + width,
-        width: area.width - width,
-        ..area
-    };
-    (left, right)
-}
-
 /// The panes assigned so far.
 struct PaneAllocator<'a> {
     panes: Vec<Pane>,
+    lab: &'a Lab,
+    /// The group that the panels show.
     model: Model<'a>,
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
@@ -165,7 +156,7 @@ impl PaneAllocator<'_> {
             self.lay_out_without_panels(body);
         } else if view.large && has_lesson {
             self.lay_out_below_large_text(body);
-        } else if view.zoom || view.large {
+        } else if view.zoom || (view.large && self.model.shared.script.is_some()) {
             let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
             let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
             let rest = self.place_summary(body);
@@ -184,7 +175,7 @@ impl PaneAllocator<'_> {
 
     /// Gives the first rows of an area to a sandbox's numbers. Returns the others.
     fn place_summary(&mut self, area: Rect) -> Rect {
-        let (summary, rest) = split_rows(area, summary::needed_height(area, self.model));
+        let (summary, rest) = split_rows(area, summary::needed_height(self.model));
         self.summary = summary;
         rest
     }
@@ -197,11 +188,12 @@ impl PaneAllocator<'_> {
         });
     }
 
-    /// Panels that are there only because the user asked for them: they come first.
+    /// Panels that are there only because the user asked for them: they come first. A sandbox's picture has the readers.
     fn requested_panels(&self) -> impl Iterator<Item = Panel> {
         [Panel::Trace, Panel::Rows, Panel::Compared, Panel::Reads]
             .into_iter()
             .filter(|panel| panel.is_available(self.model))
+            .filter(|panel| *panel != Panel::Reads || self.model.shared.script.is_some())
             .filter(|panel| *panel != Panel::Trace || !self.view.is_trace_dismissed)
     }
 

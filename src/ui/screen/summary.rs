@@ -1,5 +1,5 @@
-//! The row between a sandbox's cluster and its lower panel: what commits cost, and what is at risk. With several
-//! regions, a second row has their distances. A lesson may ask for these numbers, so lessons don't have them.
+//! The row between a sandbox's cluster and its lower panel: what commits cost, and what is at risk. The numbers describe
+//! the whole lab. A lesson may ask for them, so lessons don't have them.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -12,60 +12,59 @@ use replab_model::cluster::work::commit_cost::Latency;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabStage, Model, Node};
+use replab_model::{Lab, LabStage, Model, Node};
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets;
 
-/// The labels of the four numbers, from the longest to the shortest.
-const LABELS: [[&str; 4]; 3] = [
-    ["latency", "commits", "lag", "a failover would"],
-    ["latency", "rate", "lag", "failover:"],
-    ["", "", "lag", ""],
-];
-
 /// A value is padded to one of these widths, so that the next one doesn't move whenever it changes.
 const VALUE_WIDTHS: [usize; 3] = [14, 7, 0];
 /// The widest padding is only for a screen with this many columns, on which any values fit with it.
 const WIDE: usize = 112;
 
-/// An area with fewer rows needs them for its panel.
-const MIN_HEIGHT_FOR_DISTANCES: u16 = 9;
+/// Each number has a label in this many forms, from the longest to the shortest.
+const LABEL_FORMS: usize = 3;
 
-/// How many of this area's rows it needs.
-pub(crate) fn needed_height(area: Rect, model: Model) -> u16 {
-    // With one group, the cluster's drawing has the distances on its links.
-    let lists_distances = model.group_name.is_some() && model.shared.regions.distances().next().is_some();
-    if model.shared.script.is_some() || model.shared.stage != LabStage::Live {
-        0
-    } else if lists_distances && area.height >= MIN_HEIGHT_FOR_DISTANCES {
-        2
-    } else {
-        1
-    }
+pub(crate) fn needed_height(model: Model) -> u16 {
+    u16::from(model.shared.script.is_none() && model.shared.stage == LabStage::Live)
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, situation: &Situation, model: Model, view: &View) {
+/// `subject` is the group that the situation is about.
+pub(crate) fn render(buf: &mut Buffer, area: Rect, situation: &Situation, subject: Model, lab: &Lab, view: &View) {
     if area.is_empty() {
         return;
     }
 
     let theme = &view.theme;
-    let width = usize::from(area.width);
-    let mut values = vec![latency(model, theme), rate(model, theme), largest_lag(model, theme)];
-    values.extend(predicted_loss(situation, model, theme));
-    widgets::line(buf, area, numbers_line(&values, width, theme));
+    let is_wide = usize::from(area.width) >= WIDE;
+    let latency_label = if is_wide && lab.group_count() > 1 {
+        "worst latency"
+    } else {
+        "latency"
+    };
+    let reads_label = if is_wide { "slowest reads" } else { "reads" };
+    let mut numbers = vec![
+        latency(lab, theme).labelled([latency_label, "latency", ""]),
+        rate(lab, theme).labelled(["commits", "rate", ""]),
+    ];
+    // The readers show what the lag means for them, and their own latency is the price of some cures.
+    numbers.push(match read_latency(lab, theme) {
+        Some(value) => value.labelled([reads_label, "reads", "reads"]),
+        None => largest_lag(lab, theme).labelled(["lag"; LABEL_FORMS]),
+    });
 
-    if area.height > 1 {
-        let forms = describe_distances(model);
-        let text = prose::first_fitting(&forms, width - 2).unwrap_or(&forms[1]);
-        widgets::line(buf, widgets::skip_top_rows(area, 1), span!(theme.dim; "  {text}"));
+    if let Some(value) = predicted_loss(situation, subject, view) {
+        let failover = match &subject.group_name {
+            Some(group) => format!("failover of {group}"),
+            None => "failover".to_owned(),
+        };
+        numbers.push(value.labelled([&format!("a {failover} would"), &format!("{failover}:"), ""]));
     }
+    widgets::line(buf, area, numbers_line(&numbers, area.width.into(), theme));
 }
 
-/// One of the four numbers.
 struct Value {
     /// A long and a short form.
     forms: [String; 2],
@@ -83,16 +82,28 @@ impl Value {
             style,
         }
     }
+
+    fn labelled(self, labels: [&str; LABEL_FORMS]) -> Number {
+        Number {
+            labels: labels.map(str::to_owned),
+            value: self,
+        }
+    }
 }
 
-fn numbers_line(values: &[Value], width: usize, theme: &Theme) -> Line<'static> {
+struct Number {
+    labels: [String; LABEL_FORMS],
+    value: Value,
+}
+
+fn numbers_line(numbers: &[Number], width: usize, theme: &Theme) -> Line<'static> {
     let paddings = &VALUE_WIDTHS[usize::from(width < WIDE)..];
     let mut line = Line::default();
-    for labels in LABELS {
+    for label_form in 0..LABEL_FORMS {
         for (padding, form) in paddings.iter().flat_map(|padding| [(padding, 0), (padding, 1)]) {
             line = line![" "];
-            for (label, value) in labels.iter().zip(values) {
-                line.push_span(span!(theme.dim; " {label} "));
+            for Number { labels, value } in numbers {
+                line.push_span(span!(theme.dim; " {} ", labels[label_form]));
                 line.push_span(span!(value.style.bold(); "{:padding$}", value.forms[form]));
             }
             if !prose::loses_text(&line, width) {
@@ -103,36 +114,55 @@ fn numbers_line(values: &[Value], width: usize, theme: &Theme) -> Line<'static> 
     line
 }
 
-fn latency(model: Model, theme: &Theme) -> Value {
-    match model.commit_latency() {
+fn latency(lab: &Lab, theme: &Theme) -> Value {
+    match lab.iter().filter_map(Model::commit_latency).max() {
         Some(Latency::Micros(us)) => Value::new(&metrics::format_micros(us), theme.strong),
         Some(Latency::Blocked) => Value::new("blocked", theme.bad),
         None => Value::new("–", theme.dim),
     }
 }
 
-fn rate(model: Model, theme: &Theme) -> Value {
+fn rate(lab: &Lab, theme: &Theme) -> Value {
     // The average would take seconds to fall.
-    let has_stopped = model.write_target_node().is_none_or(Node::is_down) || model.are_writes_failing();
-    let per_s = if has_stopped { 0.0 } else { model.commit_rate() };
+    let has_stopped = |model: &Model| model.write_target_node().is_none_or(Node::is_down) || model.are_writes_failing();
+    let writing = lab.iter().filter(|model| !has_stopped(model));
+    let per_s = writing.fold(0.0, |sum, model| sum + model.commit_rate());
     Value::new(&metrics::format_rate(per_s), theme.strong)
 }
 
-fn largest_lag(model: Model, theme: &Theme) -> Value {
-    match model.largest_lag(&model.lags()) {
+/// None without readers.
+fn read_latency(lab: &Lab, theme: &Theme) -> Option<Value> {
+    let readers = lab.groups.iter().map(|group| &group.readers);
+    let active = readers.filter(|readers| readers.plan.is_some());
+    Some(match active.map(|readers| readers.pulse.p99_us).max()? {
+        Some(us) => Value::new(&metrics::format_micros(us), theme.strong),
+        None => Value::new("–", theme.dim),
+    })
+}
+
+fn largest_lag(lab: &Lab, theme: &Theme) -> Value {
+    match lab.largest_lag() {
         LargestLag::NoFollower => Value::new("–", theme.dim),
         LargestLag::Unknown => Value::with_short_form("unknown", "?", theme.dim),
         LargestLag::Bytes(bytes) => Value::new(&metrics::format_bytes(bytes), theme.strong),
+        // The heartbeat can't measure less.
+        LargestLag::Micros(..100_000) => Value::new("< 0.1 s", theme.strong),
         LargestLag::Micros(us) => Value::new(&metrics::format_micros(us), theme.strong),
     }
 }
 
 /// What a failover would do now. Patroni holds its own elections, so its labs only have this once the leader has failed.
-fn predicted_loss(situation: &Situation, model: Model, theme: &Theme) -> Option<Value> {
+/// Several groups have no common failover, so they only have this for one whose primary has failed.
+fn predicted_loss(situation: &Situation, model: Model, view: &View) -> Option<Value> {
     if model.patroni.is_some() && !is_patroni_election_predictable(model) {
         return None;
     }
+    let needs_failover = model.nodes.len() > 1 && model.primary_node().is_some_and(Node::has_failed);
+    if model.group_name.is_some() && !needs_failover {
+        return None;
+    }
 
+    let theme = &view.theme;
     let unknown = Value::with_short_form("lose an unknown amount", "lose ?", theme.dim);
     let is_outdated = matches!(situation, Situation::Stale(_) | Situation::Resetting);
     if is_outdated || model.active_handover().is_some() || model.rival_primaries().next().is_some() {
@@ -147,7 +177,7 @@ fn predicted_loss(situation: &Situation, model: Model, theme: &Theme) -> Option<
     }
 
     // A healthy asynchronous standby is a write or two behind now and then, and the colour mustn't flicker with that.
-    let estimate = model.estimate_loss(&takeover);
+    let estimate = view.loss_estimate.steadied(model.estimate_loss(&takeover), model);
     let is_usual = *situation == Situation::Ok && model.writer.plan.level != CommitLevel::Off;
     let style = if estimate.is_loss() && !is_usual {
         theme.warn
@@ -182,23 +212,4 @@ fn is_patroni_election_predictable(model: Model) -> bool {
     let is_unrestricted = !patroni.keys.config.is_paused && statuses.all(|status| !status.has_nofailover_tag);
     let has_failed = model.primary_node().is_some_and(Node::has_failed);
     has_failed && is_unrestricted && matches!(model.takeover(), Some(Takeover::By { .. }))
-}
-
-/// The round trips, with and without the regions of this group's standbys.
-fn describe_distances(model: Model) -> [String; 2] {
-    let regions = &model.shared.regions;
-    let mut trips = Vec::new();
-    for distance in regions.distances() {
-        let [a, b] = &distance.between;
-        trips.push(format!("{a}–{b} {}", metrics::format_micros(distance.round_trip_us)));
-    }
-
-    let short = format!("Round trips: {}", trips.join(", "));
-    let mut long = short.clone();
-    for node in model.nodes.iter().filter(|node| node.is_standby()) {
-        if let Some(region) = regions.region(&node.name) {
-            long += &format!("; standby {} is in {region}", node.name);
-        }
-    }
-    [long, short]
 }

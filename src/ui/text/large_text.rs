@@ -1,4 +1,4 @@
-//! One sentence in letters four lines tall, above the focused panel: for viewers at the back of a classroom.
+//! One sentence in letters at least four lines tall, above the panels: for viewers at the back of a classroom.
 
 use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
 use ratatui::buffer::Buffer;
@@ -20,6 +20,8 @@ use crate::widgets::{self, skip_top_rows};
 /// Columns and lines of a letter: two by two of its dots are one character.
 pub(crate) const LETTER: (u16, u16) = (4, 4);
 const MAX_LINES: u16 = 3;
+/// The part of a sandbox's screen that the sentence has.
+const SANDBOX_PERCENT: u16 = 42;
 /// Lines that the lesson's panel keeps below a question with its choices.
 const MIN_LESSON_HEIGHT: u16 = 12;
 /// The quarters of a character that are filled: upper left 1, upper right 2, lower left 4, lower right 8.
@@ -42,9 +44,20 @@ fn headline_sentence(lab: &Lab, view: &View) -> (String, Style) {
 /// In a lab of several groups, it begins with the name of the one that it is about.
 fn situation_sentence(lab: &Lab, view: &View) -> (String, Style) {
     let (subject, situation) = lab.situation(view.group);
-    let brief = Headline::of(&situation, subject).brief;
+    let headline = Headline::of(&situation, subject);
+    let brief = match &headline.texts[..] {
+        [text, ..] if situation == Situation::Ok && lab.group_count() > 1 => text.clone(),
+        _ => headline.brief,
+    };
     let text = match &subject.group_name {
-        Some(group) if !matches!(situation, Situation::Fault(_)) => format!("{group}: {brief}"),
+        Some(group)
+            if !matches!(
+                situation,
+                Situation::Fault(_) | Situation::ClientsMoved(_) | Situation::Ok
+            ) =>
+        {
+            format!("{group}: {brief}")
+        }
         _ => brief,
     };
     (text, severity_style(situation.severity(), &view.theme))
@@ -186,8 +199,16 @@ fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
 
 pub(crate) fn needed_height(area: Rect, lab: &Lab, view: &View) -> u16 {
     let model = lab.group_at(view.group);
+    if view.glyphs != Glyphs::All {
+        return 2;
+    }
+    // A sandbox's sentence changes by itself, and the servers below it mustn't move.
+    if model.shared.script.is_none() {
+        return (area.height * SANDBOX_PERCENT / 100 / LETTER.1).max(1) * LETTER.1;
+    }
+
     let text = headline_sentence(lab, view).0;
-    if view.glyphs != Glyphs::All || !is_in_font(&text) {
+    if !is_in_font(&text) {
         return 2;
     }
 
@@ -215,6 +236,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
         return;
     }
 
+    if model.shared.script.is_none() {
+        return fill_with_sentence(buf, area, &text, style);
+    }
+
     let lines = question_with_choices(&text, model, area).unwrap_or_else(|| wrap_for_large_letters(&text, area));
     for (number, line) in lines.iter().enumerate() {
         let line_area = skip_top_rows(area, number as u16 * LETTER.1);
@@ -224,21 +249,44 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
 }
 
-pub(crate) fn draw_large_letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
-    for (number, letter) in text.chars().enumerate() {
-        let dots = letter_dots(letter).unwrap_or([0; 8]);
-        let left = area.x + number as u16 * LETTER.0;
-        if left + LETTER.0 > area.right() {
-            continue;
-        }
+/// Draws the sentence in the middle of the area, in the largest letters with which all of it fits.
+fn fill_with_sentence(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
+    let fitting = |scale: u16| {
+        let columns = usize::from(area.width / (LETTER.0 * scale));
+        let has_whole_words = text.split(' ').all(|word| word.chars().count() <= columns);
+        let lines = prose::wrap_plain(text, columns.max(1));
+        (has_whole_words && lines.len() as u16 * LETTER.1 * scale <= area.height).then_some((scale, lines))
+    };
+    let largest = (1..=area.height / LETTER.1).rev().find_map(fitting);
+    let (scale, lines) = largest.unwrap_or_else(|| (1, wrap_for_large_letters(text, area)));
 
-        for (y, rows) in (area.y..).zip(dots.chunks_exact(2)) {
-            for column in 0..LETTER.0 {
-                let two_dots = |row: u8| usize::from(row >> (column * 2) & 3);
-                let symbol = QUARTERS[two_dots(rows[0]) | two_dots(rows[1]) << 2];
-                if let Some(cell) = buf.cell_mut((left + column, y)) {
-                    cell.set_symbol(symbol).set_style(style);
-                }
+    let line_height = LETTER.1 * scale;
+    let mut rest = skip_top_rows(area, (area.height - lines.len() as u16 * line_height) / 2);
+    for line in &lines {
+        let width = line.chars().count() as u16 * LETTER.0 * scale;
+        let line_area = widgets::centred_area(widgets::top_rows(rest, line_height), (width, line_height));
+        draw_scaled_letters(buf, line_area, line, scale, style);
+        rest = skip_top_rows(rest, line_height);
+    }
+}
+
+pub(crate) fn draw_large_letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
+    draw_scaled_letters(buf, area, text, 1, style);
+}
+
+/// Each dot of a letter is `scale` quarters of a character wide and high.
+fn draw_scaled_letters(buf: &mut Buffer, area: Rect, text: &str, scale: u16, style: Style) {
+    let (width, height) = (LETTER.0 * scale, LETTER.1 * scale);
+    for (number, letter) in (0..area.width / width).zip(text.chars()) {
+        let dots = letter_dots(letter).unwrap_or([0; 8]);
+        let dot = |x: u16, y: u16| usize::from(dots[usize::from(y / scale)] >> (x / scale) & 1);
+        let left = area.x + number * width;
+
+        for at in Rect::new(0, 0, width, height).positions() {
+            let two_dots = |y: u16| dot(at.x * 2, y) | dot(at.x * 2 + 1, y) << 1;
+            let symbol = QUARTERS[two_dots(at.y * 2) | two_dots(at.y * 2 + 1) << 2];
+            if let Some(cell) = buf.cell_mut((left + at.x, area.y + at.y)) {
+                cell.set_symbol(symbol).set_style(style);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! How the view follows a running sandbox.
 
-use replab_model::cluster::command::{Command, WorkloadCommand};
+use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::EntryKind;
 use replab_model::{Lab, LabStage};
 
@@ -22,6 +22,7 @@ impl View {
             self.node = Some(node.name.clone());
         }
         self.drop_toast_for_news(model);
+        self.loss_estimate.follow(lab.situation(self.group).0);
         if let Some(suggestions) = &mut self.suggestions {
             suggestions.follow(lab);
         }
@@ -43,7 +44,6 @@ impl View {
             Command::Trace(_) => Panel::Trace,
             Command::Watch(_) => Panel::Rows,
             Command::Compare(_) => Panel::Compared,
-            Command::Workload(WorkloadCommand::Readers(_)) => Panel::Reads,
             _ => return,
         };
         self.bring_to_front(panel);

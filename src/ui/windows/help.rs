@@ -11,6 +11,7 @@ use replab_model::cluster::command::{CommandSpec, all_command_specs};
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::next_steps::next_steps;
 use crate::input::keys::Key;
+use crate::marks;
 use crate::past::{PAST, usable_keys};
 use crate::text::glossary::{self, Term};
 use crate::text::{markdown, prose};
@@ -110,6 +111,7 @@ impl HelpWindow {
                     .map(|(keys, help)| HelpEntry::plain("The main keys in this lab", keys, help)),
             );
         }
+        entries.extend(mark_entries());
         for row in self.rows {
             entries.push(help_entry_for(row, row.format_keys(Key::to_string), why_not(row)));
         }
@@ -132,6 +134,7 @@ impl HelpWindow {
             .filter(|(_, keys)| !keys.is_empty());
         moves
             .chain(others.map(|(row, keys)| help_entry_for(row, join_key_names(&keys), None)))
+            .chain(mark_entries())
             .collect()
     }
 }
@@ -229,6 +232,11 @@ impl Window for HelpWindow {
     }
 }
 
+fn mark_entries() -> [HelpEntry; marks::MEANINGS.len()] {
+    marks::MEANINGS
+        .map(|(mark, meaning)| HelpEntry::plain("The marks in the servers' bars", &mark.to_string(), meaning))
+}
+
 fn start_screen_entries() -> Vec<HelpEntry> {
     crate::start_menu::KEYS
         .map(|(keys, help)| HelpEntry::plain("The start screen", keys, help))
@@ -248,7 +256,7 @@ fn main_keys(model: Model) -> Vec<(&'static str, &'static str)> {
         (is_lesson, "H", "show a hint"),
         (is_lesson, "$", "open a shell on a node"),
         (has_groups, "G", "cause and resolve conflicts between the primaries"),
-        (has_groups, "g", "show the next primary"),
+        (has_groups, "g", "select the next primary"),
         (has_groups, "D", "watch a query's rows on all servers"),
         (has_archive, ":backup", "take a base backup, which :restore starts from"),
         (true, "↑ ↓", "select a node"),

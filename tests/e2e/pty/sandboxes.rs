@@ -1,5 +1,7 @@
 //! Follows the suggestions of each sandbox at 80x24, and compares the latency on the screen with pgbench's.
 
+use replab_model::cluster::command::Command;
+
 use super::{SMALL, leave, sandbox};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::patroni::INSTALLED;
@@ -18,11 +20,11 @@ fn follow_suggestions(backend: Backend, command_line: &str) {
     for suggestion in sandbox["try"].as_array().unwrap() {
         let command = suggestion["do"].as_str().unwrap();
         terminal.until_text(suggestion["say"].as_str().unwrap());
-        terminal.until_text(&format!(":{command}"));
+        terminal.until_text(&format!(":{}", command.parse::<Command>().unwrap()));
         println!("{}", terminal.text());
 
         terminal.command(command);
-        if command.starts_with("resolve") {
+        if command.starts_with("resolve") || command.starts_with("rejoin") {
             terminal.keys("y");
         }
     }
@@ -38,6 +40,11 @@ fn follow_suggestions(backend: Backend, command_line: &str) {
 #[lab_test(short)]
 fn two_standbys() {
     follow_suggestions(Backend::Process, "replab up");
+}
+
+#[lab_test(extended)]
+fn read_replicas() {
+    follow_suggestions(Backend::Process, "replab up --readers 2");
 }
 
 #[lab_test(extended, servers = 4)]
@@ -103,7 +110,7 @@ fn the_screen_stays_true_when_the_user_improvises() {
     terminal.keys("O");
     terminal.until_no("O failover");
     terminal.keys("O");
-    terminal.until_text("j to rejoin p");
+    terminal.until_text(":verify");
     terminal.until_no("not now");
     leave(&env, &mut terminal);
 }

@@ -1,5 +1,6 @@
 //! How a sandbox's view follows the lab.
 
+use replab_model::cluster::messages::OpOutput;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_ui::input::keys::Key;
 use replab_ui::suggestions::{Suggestion, Suggestions};
@@ -49,6 +50,21 @@ fn suggestion_advances_only_when_its_effect_is_seen() {
 }
 
 #[test]
+fn a_command_for_the_clients_is_done_at_once_and_the_closing_text_goes_with_the_next_command() {
+    let (mut lab, mut view) = sandbox();
+    let list = &mut view.suggestions.as_mut().unwrap().list;
+    list.remove(0);
+    list[0].command = "write 1".parse().unwrap();
+    lab.command("write 1");
+    assert_eq!(position(&mut lab, &mut view), 1);
+    assert!(picture(&lab.model, &view, (80, 24)).contains("That is all."));
+
+    lab.command_ok("kill s2");
+    position(&mut lab, &mut view);
+    assert!(!picture(&lab.model, &view, (80, 24)).contains("That is all."));
+}
+
+#[test]
 fn suggestions_can_be_hidden_and_shown_again() {
     let (lab, mut view) = sandbox();
     for is_shown in [false, true] {
@@ -64,7 +80,15 @@ fn newest_result_comes_to_the_front() {
     lab.command("readers 2");
     view.sync_with_sandbox(&lab.model);
     assert_eq!(view.focus, Panel::Cluster);
-    assert!(picture(&lab.model, &view, (80, 24)).contains("[Reads]"));
+    assert!(
+        picture(&lab.model, &view, (80, 24)).contains("[Timeline]"),
+        "the picture has the readers"
+    );
+
+    lab.command("watch SELECT 1");
+    lab.complete_last(OpOutput::Watched(Vec::new()));
+    view.sync_with_sandbox(&lab.model);
+    assert!(picture(&lab.model, &view, (80, 24)).contains("[Rows]"));
 }
 
 #[test]

@@ -211,7 +211,8 @@ fn words_on_the_screen_are_explained() {
     let of_the_manual = "primary, standby, WAL, LSN, timeline, replication slot, quorum, failover, switchover, fencing";
     let of_panels = "streaming, catchup, disconnected, diverged, behind, idle, sync, potential, async, reserved, extended, \
                      unreserved, last known, heartbeat, synchronous_commit, asynchronous, acked, warned, unknown, lost, stranded";
-    let of_columns = "newest, not arrived, missing, errors, no row, origin differs, stale, lacks, oldest, back, 99% see it, p50, p99, max, \
+    let of_columns = "newest, not arrived, missing, errors, no row, origin differs, stale reads, writes lacked, oldest missed, \
+                      went back in time, 99% of reads see a write, p50, p99, max, \
                       tried, failed, pending, present, median, near, expected, trips, 1 down, unseen, per row, abroad, at risk";
 
     for wanted in [of_the_manual, of_panels, of_columns]
@@ -237,7 +238,7 @@ fn words_on_the_screen_are_explained() {
         drawn(&view)
     );
     press(&mut view, &model, Key::Tab);
-    assert!(drawn(&view).contains("The selected node"));
+    assert!(drawn(&view).contains("The main keys"));
     for c in "strand".chars() {
         press(&mut view, &model, Key::Char(c));
     }
@@ -312,10 +313,10 @@ fn a_lessons_own_refusal_covers_nothing() {
 #[test]
 fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&crate::support::models::lesson(), &view(), (80, 24));
-    assert!(drawn.contains("█ replayed ░ sent"), "{drawn}");
+    assert!(drawn.contains("█ replayed ░ flushed"), "{drawn}");
     for model in [crate::support::models::loaded(), crate::support::models::frozen()] {
         let drawn = picture(&model, &super::at_panel(Panel::Replication), (80, 24));
-        assert!(drawn.contains("█ replayed ▓ flushed ▒ written ░ sent"), "{drawn}");
+        assert!(drawn.contains("█ replayed ░ flushed : written › sent"), "{drawn}");
     }
 
     // On the border of a box what doesn't fit goes whole.
@@ -359,4 +360,18 @@ fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&model, &view(), (80, 24));
     let status = drawn.lines().nth(1).unwrap();
     assert!(status.contains("the clients are on s1"), "{drawn}");
+}
+
+#[test]
+fn the_help_explains_every_mark_in_the_bars() {
+    let model = crate::support::models::loaded();
+    let mut view = view();
+    for key in "?bar".chars() {
+        press(&mut view, &model, Key::Char(key));
+    }
+
+    let help = picture(&model, &view, (100, 40));
+    for mark in "█░:›·┃▚«★☆╳≠".chars() {
+        assert!(help.contains(&format!("┃   {mark}  ")), "{mark} in\n{help}");
+    }
 }

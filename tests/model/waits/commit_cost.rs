@@ -33,7 +33,7 @@ fn measured_lab() -> Lab {
 
 /// The latencies before and after, and whether their difference is noise.
 fn effect(lab: &Lab) -> Option<(Latency, Latency, bool)> {
-    let effect = lab.model.groups[0].commit_cost.effect.as_ref()?;
+    let effect = lab.model.first_group().measured_effect()?;
     Some((effect.before, effect.after, effect.is_noise))
 }
 

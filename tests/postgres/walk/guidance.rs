@@ -80,7 +80,7 @@ impl Walk {
 
     fn outdated_effect(&self, servers: &Snapshots) -> Option<String> {
         self.lab().iter().find_map(|group| {
-            let effect = group.commit_cost.effect.as_ref()?;
+            let effect = group.measured_effect()?;
             let server = servers.get(group.write_target_name()?.as_str())?;
             let is_current = match &effect.change {
                 SetupChange::Rule(_, new) => SyncRule::from_setting(&server.rule).as_ref() == Some(new),

@@ -347,6 +347,10 @@ pub fn loaded() -> Lab {
         sender("s1", "sync", [0, 312, 624, 1_400]),
         sender("s2", "potential", [0, 700, 4_096, 9_200]),
     ];
+    for row in &senders {
+        let standby = last_sample(&mut model, &row.name);
+        (standby.wal, standby.flushed, standby.replayed) = (row.flush.unwrap(), row.flush, row.replay);
+    }
     last_sample(&mut model, "p").senders = senders;
     model.groups[0].writer.plan = WriterPlan {
         clients: 8,

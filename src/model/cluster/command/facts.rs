@@ -2,8 +2,8 @@
 
 use crate::NodeName;
 use crate::cluster::command::{
-    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RegionCommand, RuleCommand, ShellCommand,
-    SubscriptionCommand, WorkloadCommand,
+    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RegionCommand, RuleCommand, SharedRowsCommand,
+    ShellCommand, SubscriptionCommand, WorkloadCommand,
 };
 
 /// What a command does to the processes of a node.
@@ -185,6 +185,16 @@ impl Command {
     /// Whether it is `write`.
     pub fn is_burst(&self) -> bool {
         matches!(self.split_group().1, Self::Workload(WorkloadCommand::Write(_)))
+    }
+
+    /// Whether it only sets what the clients do, and so has succeeded as soon as it is accepted.
+    pub fn is_for_clients(&self) -> bool {
+        matches!(self.split_group().1, Self::Workload(_))
+    }
+
+    /// Whether it is `conflict`.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::SharedRows(SharedRowsCommand::Conflict(..)))
     }
 
     /// Whether its whole result is a state that the screen draws: the rule, a node's state or role, a link's faults, or

@@ -142,6 +142,7 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
         publisher_is_down,
         since: Stamp::default(),
         age_us: None,
+        lag_us: None,
         errors: row.errors,
         failed_at,
         conflicts: None,

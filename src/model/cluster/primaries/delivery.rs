@@ -135,17 +135,6 @@ impl<'a> Model<'a> {
         })
     }
 
-    /// For each other group that subscribes, the bytes of the primary's WAL that it hasn't received; None if unknown.
-    pub fn subscriber_lags(self) -> impl Iterator<Item = Option<u64>> {
-        self.outgoing_subscriptions().map(move |status| {
-            let primary = self.primary_node()?;
-            let slot = slot_named(primary, &status.name())?;
-            let sender = primary.senders().find(|row| Some(row.pid) == slot.pid);
-            let received = sender.and_then(|row| row.write).max(slot.confirmed)?;
-            Some(primary.sample.as_ref()?.wal.bytes_ahead_of(received))
-        })
-    }
-
     /// The position after which another primary would miss rows if this standby were promoted, because the standby has
     /// no copy of that subscription's slot.
     pub(crate) fn oldest_position_without_slot(self, standby: &Node) -> Option<Lsn> {

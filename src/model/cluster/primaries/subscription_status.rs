@@ -15,6 +15,8 @@ use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
+/// The time between two beats.
+const BEAT_US: u64 = 100_000;
 /// A failure is seen at the next sample, which may come this much later than the line in the log.
 const SEEN_AFTER_MS: u64 = 2_000;
 /// PostgreSQL retries a change that can't be applied within this time.
@@ -181,6 +183,10 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let is_heartbeat_warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
     let age_us = age_us.filter(|age| source.heartbeat && (is_heartbeat_warm || *age < LATE_US));
+    let lag_us = age_us.zip(seen).map(|(age_us, (at, _))| {
+        let sampled_age_us = age_us - now.us_since(*at);
+        steady_lag_us(old.and_then(|old| old.lag_us), sampled_age_us)
+    });
 
     let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
@@ -237,6 +243,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         state,
         publisher_is_down,
         age_us,
+        lag_us,
         errors,
         failed_at,
         conflicts: counted.map(|row| row.conflicts.values().sum()),
@@ -248,6 +255,12 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         stuck_at: failure.and_then(|error| error.transaction_end()),
         repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
     })
+}
+
+/// A beat's age is the lag plus up to one interval. The previous estimate stays for as long as it agrees with that.
+fn steady_lag_us(previous_us: Option<u64>, beat_age_us: u64) -> u64 {
+    let least_us = beat_age_us.saturating_sub(BEAT_US);
+    previous_us.unwrap_or(0).clamp(least_us, beat_age_us)
 }
 
 /// When both groups were last asked to be read, and how many acknowledged writes of `from` had not arrived at `to`

@@ -68,6 +68,9 @@ pub struct SubscriptionStatus {
     pub since: Stamp,
     /// Age of the newest change that has arrived, in microseconds; None if that can't be known.
     pub age_us: Option<u64>,
+    /// How late changes arrive, in microseconds: `age_us` without the time between two beats, or since the last sample.
+    #[serde(default)]
+    pub lag_us: Option<u64>,
     /// How often PostgreSQL counted an error: a change that couldn't be applied, or a publisher that went away.
     pub errors: u64,
     /// When an error was last counted.

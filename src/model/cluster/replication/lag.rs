@@ -1,8 +1,9 @@
 //! Lag as the screen shows it: against the current primary, and without the heartbeat. Conditions and reports use
 //! `status`, which compares each standby with its own upstream, as `pg_stat_replication` does.
 
+use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
-use crate::{Group, Lsn, Model, Node};
+use crate::{Group, Lab, Lsn, Model, Node};
 
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
@@ -14,7 +15,7 @@ pub enum LargestLag {
     NoFollower,
     Unknown,
     Bytes(u64),
-    /// In a group without standbys: the age of the newest change on the slowest subscriber, in microseconds.
+    /// In a lab of several groups, whose positions can't be compared: the lag as a time, in microseconds.
     Micros(u64),
 }
 
@@ -25,6 +26,18 @@ impl LargestLag {
             Self::Bytes(amount) | Self::Micros(amount) => Some(amount),
             Self::NoFollower | Self::Unknown => None,
         }
+    }
+}
+
+impl Lab {
+    /// The largest lag of all groups. One whose primary doesn't respond has none, so it only counts if all are like that.
+    pub fn largest_lag(&self) -> LargestLag {
+        let with_primary = self
+            .iter()
+            .filter(|model| model.primary_node().is_some_and(Node::is_responding));
+        let lags = with_primary.map(|model| model.largest_lag(&model.lags()));
+        let largest = lags.max_by_key(|lag| (*lag == LargestLag::Unknown, lag.amount()));
+        largest.unwrap_or(LargestLag::Unknown)
     }
 }
 
@@ -76,22 +89,37 @@ impl Model<'_> {
             return LargestLag::Unknown;
         }
 
-        let mut lags: Vec<Option<u64>> = standbys.iter().map(|status| status.behind).collect();
-        let mut with_unit: fn(u64) -> LargestLag = LargestLag::Bytes;
-        if lags.is_empty() {
-            let subscriptions = self.shared.drawn_subscriptions();
-            let outgoing = subscriptions.filter(|status| Some(&status.from) == self.group_name.as_ref());
-            lags = outgoing.map(|status| status.age_us).collect();
-            with_unit = LargestLag::Micros;
+        let (lags, with_unit): (Vec<Option<u64>>, fn(u64) -> LargestLag) = if self.group_name.is_some() {
+            (self.lags_in_micros(standbys), LargestLag::Micros)
         } else {
-            lags.extend(self.subscriber_lags());
-        }
+            let lags = standbys.iter().map(|status| self.bytes_behind(status));
+            (lags.collect(), LargestLag::Bytes)
+        };
 
         match lags.iter().max() {
             None => LargestLag::NoFollower,
             Some(Some(largest)) if !lags.contains(&None) => with_unit(*largest),
             Some(_) => LargestLag::Unknown,
         }
+    }
+
+    /// The lag of each standby and subscriber that responds; None where it is unknown.
+    fn lags_in_micros(self, standbys: &[StandbyStatus]) -> Vec<Option<u64>> {
+        let is_responding = |status: &&StandbyStatus| self.node(&status.name).is_some_and(Node::is_responding);
+        let standbys = standbys.iter().filter(is_responding);
+        let of_standbys = standbys.map(|status| match status.link {
+            LinkStatus::LastKnown { ms, .. } => Some(ms * 1_000),
+            LinkStatus::Connected(_) | LinkStatus::Disconnected | LinkStatus::Forked | LinkStatus::Unseen => {
+                u64::try_from(status.lag_us?).ok()
+            }
+        });
+
+        let subscriptions = self
+            .shared
+            .drawn_subscriptions()
+            .filter(|status| Some(&status.from) == self.group_name.as_ref())
+            .filter(|status| status.state != SubscriptionState::Unseen);
+        of_standbys.chain(subscriptions.map(|status| status.lag_us)).collect()
     }
 
     /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second

@@ -159,15 +159,10 @@ fn unfollowed_fork(standby: &Node, primary: &Node) -> Option<Lsn> {
         .filter(|_| is_on_earlier_timeline && standby.history != primary.history)
 }
 
-/// The WAL that a standby had by its own account when the primary was last sampled. Over a slow link, that is more than
-/// the primary has heard of. None if a promotion wouldn't replay all of it.
+/// None if a promotion wouldn't replay all the WAL that the standby has.
 fn own_position_before(standby: &Node, primary: &Node) -> Option<Lsn> {
-    let sample = standby
-        .sample
-        .as_ref()
-        .filter(|sample| sample.promotion_limit().is_none())?;
-    if standby.sampled_at <= primary.sampled_at {
-        return Some(sample.wal);
+    if standby.sample.as_ref()?.promotion_limit().is_some() {
+        return None;
     }
-    Some(standby.previous_position?.wal)
+    standby.position_when_sampling(primary)
 }

@@ -21,7 +21,29 @@ impl WalExtent {
     }
 }
 
+impl Node {
+    /// The WAL that this standby had by its own account when the primary was last sampled. Over a slow link, that is
+    /// more than the primary has heard of.
+    pub(super) fn position_when_sampling(&self, primary: &Self) -> Option<Lsn> {
+        if self.sampled_at <= primary.sampled_at {
+            return Some(self.sample.as_ref()?.wal);
+        }
+        Some(self.previous_position?.wal)
+    }
+}
+
 impl Model<'_> {
+    /// Bytes of the primary's WAL that a standby hasn't replayed, as its bar shows them. Unlike `status.behind`, this
+    /// leaves out the WAL whose confirmation is still on its way back.
+    pub fn bytes_behind(self, status: &StandbyStatus) -> Option<u64> {
+        let reported = status.behind?;
+        let primary = self.primary_node()?.sample.as_ref()?;
+        match self.extent_by_lag(self.node(&status.name)?, status) {
+            Some(extent) => Some(primary.wal.bytes_ahead_of(extent.replayed)),
+            None => Some(reported),
+        }
+    }
+
     /// None for a node that was never sampled, or that belongs to another cluster. `status` is its [`Self::lag_of`].
     pub fn wal_extent(self, node: &Node, status: Option<&StandbyStatus>) -> Option<WalExtent> {
         let sample = node.sample.as_ref()?;
@@ -57,10 +79,26 @@ impl Model<'_> {
             return None;
         }
 
-        let end = primary.sample.as_ref()?.wal.0;
+        let newest = primary.sample.as_ref()?.wal;
+        let mut end = Lsn(newest.0.saturating_sub(status.unreceived_bytes()?));
+        let mut replayed = Lsn(newest.0.saturating_sub(status.behind?));
+
+        if let Some((sample, position)) = node.sample.as_ref().zip(node.position_when_sampling(primary)) {
+            let position = position.min(sample.wal).min(newest);
+            end = end.max(position);
+            replayed = replayed.max(position.min(sample.replayed.unwrap_or_default()));
+        }
+
+        // The samples of a cascade are from different moments, but no standby has more than its upstream.
+        if let Some(upstream) = self.upstream_of(node).filter(|up| up.name != primary.name)
+            && let Some(above) = self.extent_by_lag(upstream, &self.lag_of(upstream))
+        {
+            end = end.min(above.end);
+        }
+
         Some(WalExtent {
-            end: Lsn(end.saturating_sub(status.unreceived_bytes()?)),
-            replayed: Lsn(end.saturating_sub(status.behind?)),
+            end,
+            replayed: replayed.min(end),
             fork: None,
         })
     }

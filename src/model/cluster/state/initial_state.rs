@@ -40,6 +40,8 @@ pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.for_each_group(|model| {
         model.heartbeat = true;
         model.writer = writer.clone();
+        model.readers.first.clone_from(&config.readers);
+        model.readers.plan.clone_from(&config.readers);
         model.reset_to_topology();
         model.reset_patroni();
         Vec::new()
@@ -76,7 +78,8 @@ impl ModelMut<'_> {
     pub(crate) fn reset_state(&mut self, output: &OpOutput) -> Vec<Effect> {
         self.reset_to_topology();
         self.group.writer.plan.clone_from(&self.group.writer.first);
-        self.readers.set_plan(None);
+        let first_readers = self.readers.first.clone();
+        self.readers.set_plan(first_readers);
         self.heartbeat = true;
         self.reported_waiting = 0;
         self.seen_promotion = None;
@@ -91,6 +94,7 @@ impl ModelMut<'_> {
         self.recovery = RecoveryLog::default();
         self.shared.copies = None;
         self.shared.differences.clear();
+        self.shared.conflict_row = None;
         self.shared.deliveries.clear();
         self.shared.row_gaps.clear();
         self.shared.other_writers.last_active_at = None;

@@ -165,7 +165,12 @@ pub(crate) fn route_effects(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
     let is_for_group = |e: &Effect| {
         matches!(
             e,
-            Effect::Writer(_) | Effect::Readers(_) | Effect::Burst(_) | Effect::Heartbeat(_) | Effect::Probe(_)
+            Effect::Writer(_)
+                | Effect::Readers(_)
+                | Effect::Burst(_)
+                | Effect::MarkedWrite
+                | Effect::Heartbeat(_)
+                | Effect::Probe(_)
         )
     };
 

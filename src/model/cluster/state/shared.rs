@@ -13,6 +13,7 @@ use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
+use crate::cluster::primaries::conflict_row::ConflictRow;
 use crate::cluster::primaries::delivery::Delivery;
 use crate::cluster::primaries::differences::Difference;
 use crate::cluster::primaries::row_gaps::RowGap;
@@ -21,6 +22,7 @@ use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Badge;
 use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
+use crate::cluster::work::marked_write::MarkedWrite;
 use crate::cluster::work::other_writers::OtherWriters;
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
@@ -104,6 +106,9 @@ pub struct Shared {
     /// The comparisons whose differences are still there, as far as the lab knows; oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<Difference>,
+    /// See [`Self::current_conflict_row`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict_row: Option<ConflictRow>,
     pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
     pub comparisons: Vec<ComparisonTable>,
@@ -139,6 +144,8 @@ pub struct Shared {
     /// The query of `watch`, and its results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watch: Option<Watch>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_write: Option<MarkedWrite>,
     /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// How the last operations ended, for a lesson that waits for them: None means success.

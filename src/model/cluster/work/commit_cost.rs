@@ -64,6 +64,8 @@ struct Setup {
     distances: Vec<Distance>,
     server: NodeName,
     node_faults: Vec<Fault>,
+    /// The faults of links that lead out of the group, or are in another one.
+    other_links: Vec<LinkFault>,
 }
 
 impl Setup {
@@ -71,8 +73,8 @@ impl Setup {
         let mut distances: Vec<Distance> = model.shared.regions.distances().cloned().collect();
         distances.sort_by(|a, b| a.between.cmp(&b.between));
         let is_in_group = |end: &LinkEnd| end.node().is_none_or(|name| model.node(name).is_some());
-        let mut links = model.shared.links.faults();
-        links.retain(|fault| is_in_group(&fault.from) && is_in_group(&fault.to));
+        let faults = model.shared.links.faults().into_iter();
+        let (links, other_links) = faults.partition(|fault| is_in_group(&fault.from) && is_in_group(&fault.to));
         Some(Self {
             rule: model.write_target_rule()?,
             level: model.writer.plan.level,
@@ -80,12 +82,13 @@ impl Setup {
             distances,
             server: model.write_target_name()?.clone(),
             node_faults: model.group.node_faults().collect(),
+            other_links,
         })
     }
 
     /// None unless exactly one thing differs.
     fn change_to(&self, new: &Self) -> Option<SetupChange> {
-        if self.server != new.server || self.node_faults != new.node_faults {
+        if self.server != new.server || self.node_faults != new.node_faults || self.other_links != new.other_links {
             return None;
         }
 
@@ -146,8 +149,7 @@ impl Period {
 pub struct CommitCost {
     earlier: Option<Period>,
     current: Option<Period>,
-    /// The effect of the last change, while it is recent and nothing else has changed.
-    pub effect: Option<MeasuredEffect>,
+    effect: Option<MeasuredEffect>,
 }
 
 impl CommitCost {
@@ -247,7 +249,14 @@ fn has_other_command_since(model: Model, since: Stamp) -> bool {
     })
 }
 
-impl Model<'_> {
+impl<'a> Model<'a> {
+    /// The effect of the last change, while it is recent and nothing else has changed.
+    pub fn measured_effect(self) -> Option<&'a MeasuredEffect> {
+        let cost = &self.group.commit_cost;
+        let effect = cost.effect.as_ref()?;
+        (cost.current.as_ref()?.setup == Setup::of(self)?).then_some(effect)
+    }
+
     /// How long the commits of the lab's clients are taking; None if none has returned lately, and none is blocked.
     pub fn commit_latency(self) -> Option<Latency> {
         if self.has_blocked_commits() {

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::nodes::topology::RegionName;
+use crate::cluster::work::stale_share::{RecentReads, StaleShare};
 use crate::vocabulary::error_report::node_of_released_read_error;
 use crate::vocabulary::text::quote_input;
 use crate::{NodeName, Stamp};
@@ -106,6 +107,18 @@ pub struct ReaderPlan {
     pub region: Option<RegionName>,
 }
 
+impl ReaderPlan {
+    /// So many clients that read from the standbys in turn, at the default rate.
+    pub fn from_standbys(clients: u32) -> Self {
+        Self {
+            clients,
+            per_second: Some(DEFAULT_RATE),
+            route: ReadRoute::Standbys,
+            region: None,
+        }
+    }
+}
+
 impl fmt::Display for ReaderPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.per_second.map_or("max".to_owned(), |n| format!("{n}/s"));
@@ -131,13 +144,7 @@ impl FromStr for ReaderPlan {
             )
         })?;
 
-        let mut plan = Self {
-            clients,
-            per_second: Some(DEFAULT_RATE),
-            route: ReadRoute::Standbys,
-            region: None,
-        };
-
+        let mut plan = Self::from_standbys(clients);
         for pair in rest.chunks(2) {
             match pair {
                 ["at", "max"] => plan.per_second = None,
@@ -302,6 +309,9 @@ pub struct ReadPulse {
 pub struct Readers {
     /// What they were asked to do; None if there are no readers.
     pub plan: Option<ReaderPlan>,
+    /// What they were to do at first: `reset` returns to it.
+    #[serde(default)]
+    pub first: Option<ReaderPlan>,
     /// Number of the plan.
     pub generation: u64,
     /// The last targets that were sent to them.
@@ -312,6 +322,11 @@ pub struct Readers {
     pub pulse: ReadPulse,
     /// The last minute: when, reads that could be evaluated, and how many of them were stale.
     pub recent: VecDeque<(Stamp, u64, u64)>,
+    /// The last seconds of all servers together, and of each one that is read from.
+    #[serde(default)]
+    pub latest: RecentReads,
+    #[serde(default)]
+    pub latest_by_node: BTreeMap<NodeName, RecentReads>,
 }
 
 impl Readers {
@@ -319,6 +334,7 @@ impl Readers {
     pub fn set_plan(&mut self, plan: Option<ReaderPlan>) {
         *self = Self {
             plan,
+            first: self.first.take(),
             generation: self.generation + 1,
             targets: std::mem::take(&mut self.targets),
             ..Self::default()
@@ -353,7 +369,26 @@ impl Readers {
             self.recent.pop_front();
         }
 
+        self.latest.record(now, all.evaluated_read_count(), all.stale);
+        self.record_latest_by_node(now, &pulse);
         self.pulse = pulse;
+    }
+
+    fn record_latest_by_node(&mut self, now: Stamp, pulse: &ReadPulse) {
+        self.latest_by_node.retain(|node, _| self.targets.nodes.contains(node));
+        for node in &self.targets.nodes {
+            let found = pulse.nodes.iter().find(|(name, _)| name == node);
+            let (reads, stale) = found.map_or((0, 0), |(_, stats)| (stats.evaluated_read_count(), stats.stale));
+            self.latest_by_node
+                .entry(node.clone())
+                .or_default()
+                .record(now, reads, stale);
+        }
+    }
+
+    /// How many of the latest reads on a server were stale; None if it has answered none.
+    pub fn stale_share_of(&self, node: &NodeName) -> Option<StaleShare> {
+        self.latest_by_node.get(node)?.share()
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.

@@ -164,6 +164,16 @@ impl IncidentLog {
         }
     }
 
+    /// The rows of a sandbox's own lanes on this axis.
+    pub fn sandbox_rows(&self, axis: TimeAxis) -> impl Iterator<Item = LaneRow<'_>> {
+        let shown = axis.period().start..axis.period().end.min(self.now.plus_ms(1));
+        let rows = self
+            .sandbox_lanes
+            .iter()
+            .map(move |lane| self.row(lane, axis, &shown, self.now));
+        rows.filter(|row| !row.bars.is_empty())
+    }
+
     /// Whether this is the last incident, and its cluster still exists.
     fn is_current(&self, incident: &Incident) -> bool {
         self.incidents.last() == Some(incident) && incident.run_end.is_none()
@@ -468,6 +478,7 @@ impl Bar {
             (LaneState::SlowLink, _) => "slow link",
             (LaneState::CutOff, _) => "cut off",
             (LaneState::Disconnected, _) => "disconnected",
+            (LaneState::NotReceiving, _) => "not receiving",
             (LaneState::Acknowledged, _) => "acknowledged",
             (LaneState::Blocked, _) => "blocked",
             (LaneState::Failing, _) => "failing",
@@ -571,6 +582,11 @@ impl Bar {
                 | LaneState::NoQuorum,
                 _,
             ) => patroni_labels(&self.span),
+            (LaneState::FreshReads, _) => vec!["fresh".to_owned()],
+            (LaneState::FewStaleReads, _) => or("a few are stale".to_owned(), &["a few stale"]),
+            (LaneState::StaleReads, _) => or("many are stale".to_owned(), &["stale"]),
+            (LaneState::NotReceiving, _) => with_peer("not receiving", "from"),
+            (LaneState::RowsDiffer, _) => vec!["differ".to_owned()],
             (LaneState::Absent, _) => Vec::new(),
         }
     }

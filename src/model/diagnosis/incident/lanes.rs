@@ -19,6 +19,9 @@ pub const MAX_SPANS: usize = 512;
 pub enum LaneOwner {
     Node(NodeName),
     Clients,
+    Readers,
+    /// The rows that several primaries share.
+    Rows,
     Backups,
     /// One history in the archive.
     Archive,
@@ -32,6 +35,8 @@ impl LaneOwner {
         match self {
             Self::Node(name) => name.as_str(),
             Self::Clients => "clients",
+            Self::Readers => "readers",
+            Self::Rows => "rows",
             Self::Backups => "backups",
             Self::Archive => "archive",
             Self::Lease => "lease",
@@ -41,7 +46,7 @@ impl LaneOwner {
 }
 
 /// A state of a node (from `Primary` to `Down`), of the clients (from `Acknowledged` to `OneSided`), of backups and
-/// WAL (from `Backup` to `Missing`), or of Patroni's leader key and etcd.
+/// WAL (from `Backup` to `Missing`), of Patroni's leader key and etcd (from `Renewed` to `NoQuorum`), or of a sandbox's own lanes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneState {
     /// It doesn't exist, or the lab is being reset.
@@ -100,6 +105,12 @@ pub enum LaneState {
     /// More than half of them do.
     Degraded,
     NoQuorum,
+    FreshReads,
+    FewStaleReads,
+    StaleReads,
+    /// A primary accepts writes, but one of its subscriptions is cut off or has stopped.
+    NotReceiving,
+    RowsDiffer,
 }
 
 impl LaneState {
@@ -114,6 +125,8 @@ impl LaneState {
                 | Self::Paused
                 | Self::Renewed
                 | Self::Quorum
+                | Self::FreshReads
+                | Self::FewStaleReads
         )
     }
 

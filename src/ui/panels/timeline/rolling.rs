@@ -1,5 +1,5 @@
-//! A sandbox's timeline. It always shows the latest half minute or more, and it has rows for the user's actions, the
-//! commit latency and the lag, on the same axis as the lanes.
+//! A sandbox's timeline. It always shows the latest half minute or more of all groups, and it has rows for the user's
+//! actions, the commit latency and the lag, on the same axis as the lanes.
 
 use std::ops::Range;
 
@@ -9,10 +9,11 @@ use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::diagnosis::incident::archive::ArchiveLanes;
 use replab_model::diagnosis::incident::diagram::{BracketKind, Diagram, LaneRow};
 use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState};
-use replab_model::{Model, Stamp};
+use replab_model::{Lab, Stamp};
 
-use super::{MAX_NAME_WIDTH, actions, sparklines};
+use super::{MAX_NAME_WIDTH, actions, merging, sparklines};
 use crate::text::prose;
+use crate::theme::Glyphs;
 use crate::view::{Panel, View};
 use crate::widgets::plot;
 use crate::widgets::rows::{Importance, Mark, fit};
@@ -28,6 +29,8 @@ const TICK_SPACING_PERCENT: usize = 29;
 
 /// The lines of the actions, the latency, the lag and the axis.
 const OTHER_LINES: u16 = 4;
+/// With room for fewer lanes, the actions and the graphs are left out.
+const MIN_LANES_WITH_GRAPHS: u16 = 3;
 const MAX_BRACKET_LINES: u16 = 2;
 const MAX_GRAPH_HEIGHT: u16 = 8;
 
@@ -37,7 +40,8 @@ const MIN_WIDTH_FOR_LONG_LABELS: u16 = 130;
 /// The name of the lane that healthy standbys share.
 const SHARED_LANE: &str = "others";
 
-pub(super) fn render(buf: &mut Buffer, mut inner: Rect, model: Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, mut inner: Rect, lab: &Lab, view: &View) {
+    let model = lab.group_at(view.group);
     let theme = &view.theme;
     let frame = plot::frame_around(inner);
     let (log, cursor) = super::log_and_cursor(model, view);
@@ -47,29 +51,18 @@ pub(super) fn render(buf: &mut Buffer, mut inner: Rect, model: Model, view: &Vie
     }
     inner = super::draw_archive_reach(buf, inner, model, theme);
 
-    let area = super::plot_area(inner, log);
+    let logs: Vec<&IncidentLog> = lab.iter().map(|model| super::log_and_cursor(model, view).0).collect();
+    let area = super::plot_area(inner, logs.iter().flat_map(|log| &log.lanes));
     if area.width < 2 || area.height < 2 {
         return;
     }
 
-    let incident = log.incident_at(model.shared.now);
-    let mut archive = ArchiveLanes::new(model, log).yielding_to(model, incident);
-    let recent = recent_period(log, model.shared.now, area.width);
-    let from = archive
-        .period
-        .as_ref()
-        .map_or(recent.start, |period| period.start.min(recent.start));
-    archive.period = Some(from..recent.end);
-    let columns = usize::from(area.width);
-    let tick_columns = (columns * TICK_SPACING_PERCENT).div_ceil(100);
-    let mut diagram = log.diagram_with_archive(&archive, incident, cursor, columns, tick_columns);
-    // The cluster's drawing has the fork, and the state line says in words what the other brackets measure.
-    diagram.brackets.retain(|bracket| bracket.kind != BracketKind::Fork);
-    for bracket in &mut diagram.brackets {
-        bracket.labels.remove(0);
-    }
+    let archives = archive_lanes(lab, &logs, area.width);
+    let Some(diagram) = diagram_of_lab(lab, &logs, &archives, cursor, area.width.into()) else {
+        return;
+    };
 
-    let has_graphs = area.height > OTHER_LINES + 1;
+    let has_graphs = area.height >= OTHER_LINES + MIN_LANES_WITH_GRAPHS;
     let lane_lines = area.height - if has_graphs { OTHER_LINES } else { 1 };
     let (ranked, shared) = share_lane(&diagram, lane_lines.saturating_sub(1).into());
     let fitted = fit(
@@ -83,12 +76,12 @@ pub(super) fn render(buf: &mut Buffer, mut inner: Rect, model: Model, view: &Vie
     }
 
     let spare = lane_lines - fitted.shown.len() as u16;
-    let bracket_lines = if spare < MAX_BRACKET_LINES || spare % 2 == 1 {
-        spare.min(1)
-    } else {
-        MAX_BRACKET_LINES
-    };
-    let graph_height = (1 + (spare - bracket_lines) / 2).min(MAX_GRAPH_HEIGHT);
+    let brackets = diagram.lay_out_brackets(spare.min(MAX_BRACKET_LINES).into(), 1);
+    let bracket_lines = brackets.iter().map(|bracket| bracket.row as u16 + 1).max().unwrap_or(0);
+    // The latency has the lines that the brackets don't need.
+    let lag_height = (1 + spare.saturating_sub(MAX_BRACKET_LINES) / 2).min(MAX_GRAPH_HEIGHT);
+    let latency_height =
+        (spare + 2 - bracket_lines - lag_height).min(MAX_GRAPH_HEIGHT + MAX_BRACKET_LINES - bracket_lines);
     let mut rest = area;
     let mut take_lines = |name: &str, height: u16| {
         let lines = widgets::top_rows(rest, height);
@@ -115,24 +108,29 @@ pub(super) fn render(buf: &mut Buffer, mut inner: Rect, model: Model, view: &Vie
         };
         lane_areas.push(take_lines(name, 1));
     }
-    let brackets = take_lines("", bracket_lines);
-    let graphs = has_graphs.then(|| ["latency", "lag"].map(|name| take_lines(name, graph_height)));
+    let bracket_area = take_lines("", bracket_lines);
+    let graphs = has_graphs.then(|| [take_lines("latency", latency_height), take_lines("lag", lag_height)]);
     let axis_line = take_lines("", 1);
 
     let is_brief = area.width < MIN_WIDTH_FOR_LONG_LABELS;
     for (row, line) in fitted.shown.iter().zip(&lane_areas) {
-        super::draw_lane(buf, *line, &row.bars, is_brief, theme);
+        super::draw_lane(buf, *line, &row.bars, is_brief || shared == Some(row.owner), theme);
+    }
+    if let Some(first) = lane_areas.first()
+        && view.glyphs == Glyphs::All
+    {
+        super::separate_primaries(buf, area, &fitted.shown, first.y, theme);
     }
     super::draw_forks(buf, area, &fitted.shown, &|lane| lane_areas[lane].y, theme);
-    for bracket in diagram.lay_out_brackets(bracket_lines.into(), 1) {
-        let line = widgets::top_rows(widgets::skip_top_rows(brackets, bracket.row as u16), 1);
+    for bracket in brackets {
+        let line = widgets::top_rows(widgets::skip_top_rows(bracket_area, bracket.row as u16), 1);
         super::draw_bracket(buf, line, &bracket, theme);
     }
     if let Some(line) = actions_line {
         actions::render(buf, line, diagram.axis, model, theme);
     }
     if let Some([latency, lag]) = graphs {
-        sparklines::render(buf, [latency, lag], &diagram, model, theme);
+        sparklines::render(buf, [latency, lag], &diagram, lab, theme);
     }
     plot::draw_time_axis(buf, axis_line, diagram.axis, theme);
 
@@ -140,6 +138,60 @@ pub(super) fn render(buf: &mut Buffer, mut inner: Rect, model: Model, view: &Vie
         let drawn = widgets::top_rows(area, axis_line.bottom() - area.y);
         super::draw_cursor(buf, drawn, column as u16, theme);
     }
+}
+
+/// The archive's lanes of each group. All have the same period: the recent one, or from the first backup on.
+fn archive_lanes(lab: &Lab, logs: &[&IncidentLog], columns: u16) -> Vec<ArchiveLanes> {
+    let now = lab.shared.now;
+    let mut archives = Vec::new();
+    for (model, log) in lab.iter().zip(logs) {
+        archives.push(ArchiveLanes::new(model, log).yielding_to(model, log.incident_at(now)));
+    }
+
+    let recent = recent_period(logs[0], now, columns);
+    let starts = archives
+        .iter()
+        .filter_map(|archive| Some(archive.period.as_ref()?.start));
+    let from = starts.fold(recent.start, Stamp::min);
+    for archive in &mut archives {
+        archive.period = Some(from..recent.end);
+    }
+    archives
+}
+
+/// `logs` and `archives` are those of the lab's groups.
+fn diagram_of_lab<'a>(
+    lab: &Lab,
+    logs: &[&'a IncidentLog],
+    archives: &'a [ArchiveLanes],
+    cursor: Option<Stamp>,
+    columns: usize,
+) -> Option<Diagram<'a>> {
+    let tick_columns = (columns * TICK_SPACING_PERCENT).div_ceil(100);
+    let mut diagrams = logs.iter().zip(archives).map(|(log, archive)| {
+        log.diagram_with_archive(archive, log.incident_at(lab.shared.now), cursor, columns, tick_columns)
+    });
+    let mut diagram = diagrams.next()?;
+    for other in diagrams {
+        merging::add_diagram(&mut diagram, other);
+    }
+    for log in logs {
+        for row in log.sandbox_rows(diagram.axis) {
+            merging::add_row(&mut diagram, row);
+        }
+    }
+
+    // Among several primaries, a standby only has a lane once something has happened to it.
+    if lab.group_count() > 1 {
+        diagram.rows.retain(|row| !is_plain_standby(row));
+    }
+
+    // The cluster's drawing has the fork, and the state line says in words what the other brackets measure.
+    diagram.brackets.retain(|bracket| bracket.kind != BracketKind::Fork);
+    for bracket in &mut diagram.brackets {
+        bracket.labels.remove(0);
+    }
+    Some(diagram)
 }
 
 /// The time before `now`, on a scale that only depends on the width. In the past, a little of what came later follows.
@@ -152,27 +204,32 @@ fn recent_period(log: &IncidentLog, now: Stamp, columns: u16) -> Range<Stamp> {
     start..start.plus_ms(length_ms)
 }
 
+fn is_plain_standby(row: &LaneRow) -> bool {
+    row.bars.iter().all(|bar| bar.span.state == LaneState::Standby)
+}
+
 /// Ranks the lanes. If they don't fit into so many lines, one lane stands for all standbys that nothing has happened
 /// to; its owner is returned too.
 fn share_lane<'a>(diagram: &'a Diagram, lines: usize) -> (Vec<(Importance, &'a LaneRow<'a>)>, Option<&'a LaneOwner>) {
     let has_been = |row: &LaneRow, state| row.bars.iter().any(|bar| bar.span.state == state);
-    let is_plain_standby = |row: &LaneRow| row.bars.iter().all(|bar| bar.span.state == LaneState::Standby);
     let is_dispensable = |row: &LaneRow| *row.owner == LaneOwner::Etcd && super::is_healthy(row);
     let needed = diagram.rows.iter().filter(|row| !is_dispensable(row)).count();
     let plain: Vec<&LaneRow> = diagram.rows.iter().filter(|row| is_plain_standby(row)).collect();
     let must_share = needed > lines && plain.len() > 1;
-    let shared = must_share.then(|| plain[0].owner);
+    let shared = must_share.then(|| plain[plain.len() - 1].owner);
 
     let mut ranked = Vec::new();
     for row in &diagram.rows {
         let importance = match row.owner {
             owner if is_plain_standby(row) && shared.is_some_and(|shared| shared != owner) => continue,
-            LaneOwner::Clients => Importance::Heading,
+            LaneOwner::Clients | LaneOwner::Readers => Importance::Heading,
             LaneOwner::Etcd if is_dispensable(row) => Importance::Detail(1),
             LaneOwner::Node(_) if has_been(row, LaneState::Primary) => Importance::Essential(0),
             LaneOwner::Node(_) if is_plain_standby(row) => Importance::Detail(0),
             LaneOwner::Node(_) => Importance::Ordinary(0),
-            LaneOwner::Backups | LaneOwner::Archive | LaneOwner::Lease | LaneOwner::Etcd => Importance::Essential(1),
+            LaneOwner::Rows | LaneOwner::Backups | LaneOwner::Archive | LaneOwner::Lease | LaneOwner::Etcd => {
+                Importance::Essential(1)
+            }
         };
         ranked.push((importance, row));
     }

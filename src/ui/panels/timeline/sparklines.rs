@@ -4,13 +4,14 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::Model;
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::diagnosis::incident::diagram::Diagram;
 use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_model::{Lab, Model};
 
-use crate::text::metrics;
+use super::levels::{Level, find_levels};
+use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::widgets;
 use crate::widgets::plot::{GUTTER, fill_row};
@@ -18,11 +19,10 @@ use crate::widgets::plot::{GUTTER, fill_row};
 /// A cell, filled by one eighth up to eight.
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The latency's scale is logarithmic, and spans this many powers of ten from this many microseconds.
-const LATENCY_DECADES: f64 = 4.0;
-const MIN_LATENCY_US: f64 = 500.0;
+/// The latency's scale is linear, and reaches its highest level, but at least this many microseconds.
+const MIN_TOP_LATENCY_US: u64 = 10_000;
 
-/// The lag's scale is linear, and reaches its peak, but at least this many bytes or, for subscribers, microseconds.
+/// The lag's scale is linear, and reaches its peak, but at least this many bytes or, with several groups, microseconds.
 const MIN_PEAK_BYTES: u64 = 32 * 1024;
 const MIN_PEAK_US: u64 = 4_000_000;
 
@@ -31,25 +31,15 @@ const MIN_HEIGHT_FOR_PEAK: u16 = 4;
 /// A point stands for the time since the one before, unless that is longer: replab was stalled then.
 const MAX_INTERVAL_MS: u64 = 5_000;
 
-pub(super) fn render(buf: &mut Buffer, [latency, lag]: [Rect; 2], diagram: &Diagram, model: Model, theme: &Theme) {
-    let points = points_on(diagram.axis, model);
-    let bars = diagram.rows.iter().flat_map(|row| &row.bars);
-    let blocked: Vec<_> = bars.filter(|bar| bar.span.state == LaneState::Blocked).collect();
+pub(super) fn render(buf: &mut Buffer, [latency, lag]: [Rect; 2], diagram: &Diagram, lab: &Lab, theme: &Theme) {
+    let points: Vec<Vec<&ChartPoint>> = lab.iter().map(|model| points_on(diagram.axis, model)).collect();
 
     let longest_wait = |point: &ChartPoint| point.p50_us.max(Some(point.oldest_us).filter(|us| *us > 0));
-    let latencies = worst_in_each_column(&points, diagram.axis, longest_wait);
-    draw_peak(buf, latency, &latencies, metrics::format_micros, theme);
-    for (column, us) in latencies {
-        let is_blocked = blocked
-            .iter()
-            .any(|bar| (bar.columns.start..=bar.columns.end).contains(&column));
-        let style = if is_blocked { theme.bad } else { theme.steps[1] };
-        let share = (us as f64 / MIN_LATENCY_US).max(1.0).log10() / LATENCY_DECADES;
-        draw_column(buf, latency, column, share, style);
-    }
+    let waits = worst_in_each_column(&points, diagram.axis, longest_wait);
+    draw_latency(buf, latency, &waits, diagram, theme);
 
     let lags = worst_in_each_column(&points, diagram.axis, |point| point.largest_lag);
-    let (min_peak, format): (u64, fn(u64) -> String) = if model.nodes.len() > 1 {
+    let (min_peak, format): (u64, fn(u64) -> String) = if lab.group_count() == 1 {
         (MIN_PEAK_BYTES, metrics::format_bytes)
     } else {
         (MIN_PEAK_US, metrics::format_micros)
@@ -64,6 +54,50 @@ pub(super) fn render(buf: &mut Buffer, [latency, lag]: [Rect; 2], diagram: &Diag
         };
         draw_column(buf, lag, column, amount as f64 / peak as f64, style);
     }
+}
+
+/// A spike or a blocked commit reaches the top at most, so that it doesn't flatten the levels.
+fn draw_latency(buf: &mut Buffer, graph: Rect, waits: &[(usize, u64)], diagram: &Diagram, theme: &Theme) {
+    let bars = diagram.rows.iter().flat_map(|row| &row.bars);
+    let blocked: Vec<_> = bars.filter(|bar| bar.span.state == LaneState::Blocked).collect();
+    let is_blocked = |column: &usize| {
+        blocked
+            .iter()
+            .any(|bar| (bar.columns.start..=bar.columns.end).contains(column))
+    };
+
+    let mut flowing = waits.to_vec();
+    flowing.retain(|(column, _)| !is_blocked(column));
+    let levels = find_levels(&flowing);
+    let top_us = levels.iter().map(|level| level.us).fold(MIN_TOP_LATENCY_US, u64::max) as f64;
+    for (column, us) in waits {
+        let style = if is_blocked(column) { theme.bad } else { theme.steps[1] };
+        draw_column(buf, graph, *column, *us as f64 / top_us, style);
+    }
+
+    // The row of numbers has the value of a single level.
+    if levels.len() > 1 {
+        for level in &levels {
+            draw_value(buf, graph, level, level.us as f64 / top_us, theme);
+        }
+    }
+}
+
+/// Writes a level's value into its lowest line if it fills that line, and otherwise above it.
+fn draw_value(buf: &mut Buffer, graph: Rect, level: &Level, share: f64, theme: &Theme) {
+    let text = format!(" {} ", metrics::format_micros(level.us));
+    let Some(spare) = level.columns.len().checked_sub(prose::width(&text)) else {
+        return;
+    };
+
+    let x = graph.x + (level.columns.start + spare / 2) as u16;
+    let lowest = graph.bottom() - 1;
+    let (y, style) = if share * f64::from(graph.height) >= 0.75 {
+        (lowest, theme.steps[1].reversed())
+    } else {
+        (lowest.saturating_sub(1).max(graph.y), theme.steps[1])
+    };
+    widgets::draw_text_at(buf, graph, x, y, &text, style);
 }
 
 /// A graph that is high enough has its greatest value above its name.
@@ -95,25 +129,27 @@ fn points_on(axis: TimeAxis, model: Model<'_>) -> Vec<&ChartPoint> {
     points
 }
 
-/// Each column that has a value, with the greatest one.
+/// Each column that has a value, with the greatest one among the points of all groups.
 fn worst_in_each_column(
-    points: &[&ChartPoint],
+    groups: &[Vec<&ChartPoint>],
     axis: TimeAxis,
     value: impl Fn(&ChartPoint) -> Option<u64>,
 ) -> Vec<(usize, u64)> {
     let mut columns = vec![None; axis.columns()];
-    for (number, point) in points.iter().enumerate() {
-        let Some(last) = axis.column(point.at) else { continue };
-        let previous = points[number.saturating_sub(1)].at;
-        let first = if point.at.ms_since(previous) <= MAX_INTERVAL_MS {
-            (axis.clamped_column(previous) + 1).min(last)
-        } else {
-            last
-        };
+    for points in groups {
+        for (number, point) in points.iter().enumerate() {
+            let Some(last) = axis.column(point.at) else { continue };
+            let previous = points[number.saturating_sub(1)].at;
+            let first = if point.at.ms_since(previous) <= MAX_INTERVAL_MS {
+                (axis.clamped_column(previous) + 1).min(last)
+            } else {
+                last
+            };
 
-        let value = value(point);
-        for worst in &mut columns[first..=last] {
-            *worst = value.max(*worst);
+            let value = value(point);
+            for worst in &mut columns[first..=last] {
+                *worst = value.max(*worst);
+            }
         }
     }
     (0..)

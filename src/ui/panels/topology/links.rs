@@ -126,7 +126,7 @@ impl StreamState {
 }
 
 /// The faults of a link; without any, its distance if it `is_used`.
-fn link_annotation(
+pub(super) fn link_annotation(
     model: Model,
     upper_end: &LinkEnd,
     lower_end: &LinkEnd,

@@ -1,23 +1,27 @@
-//! A cluster in which every server is a bar of WAL, in a row that doesn't change at a failover. The clients are on
+//! Every server is a row that doesn't change at a failover, and its bars show which writes it has. The clients are on
 //! the left, and the replication links on the right.
 //!
 //! ```text
 //!  4 clients      ◆ p primary                        newest WAL
 //!  ━━●━━━━━━━━▶   ████████████████████████████████████████████ ━━━━━━━━━━━┓
 //!                 ◇ s1 paused                     14 kB behind            ┃
-//!                 ████████████████████████████▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒ ◀━━ sync ━━┛
+//!                 ████████████████████████████░░░░░░░░░░░░░░░░ ◀━━ sync ━━┛
 //! ```
 //!
-//! A server has three lines with a box, or two like these, or one.
+//! With several groups, a primary has one bar for each of them instead (`origins`). `layout` divides the area, and each
+//! of the other modules draws one part of a row.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::cluster::replication::status::StandbyStatus;
+use ratatui::text::Line;
+use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::{Lsn, Model, Node};
+use replab_model::{Lab, Lsn, Model, Node, NodeName};
 
 use self::bar::Scale;
+use self::layout::{Columns, RowAreas};
+use self::origins::Origins;
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
 use crate::view::View;
@@ -25,97 +29,149 @@ use crate::widgets;
 
 mod bar;
 mod clients;
+mod conflict;
+mod layout;
+mod marked_write;
+mod origins;
 mod server;
 mod streams;
 
-/// Lines of a server with its box, and with its name above its bar.
-const BOXED: u16 = 3;
-const STACKED: u16 = 2;
-
-/// The lines for a group's drawing. It has boxes if they fit into `comfortable` lines, and never more than `most`.
-pub(crate) fn needed_height(model: Model, comfortable: u16, most: u16) -> u16 {
-    let servers = model.nodes.len() as u16;
-    if servers * BOXED <= comfortable {
-        // A spare line sets the boxes off from the text above them.
-        (servers * BOXED + 1).min(comfortable)
-    } else if servers * STACKED <= most {
-        servers * STACKED
-    } else {
-        servers.min(most).max(2)
-    }
-}
+pub(crate) use layout::needed_height;
 
 /// A server in the drawing.
 struct Row<'a> {
     node: &'a Node,
-    /// Its index in the tree.
+    /// Its index in its group's tree.
     branch: usize,
     status: Option<&'a StandbyStatus>,
     extent: Option<WalExtent>,
     /// Whether blocked commits are waiting for it.
     is_awaited: bool,
-    clients: Rect,
-    server: Rect,
-    link: Rect,
+    /// Whether it is its group's primary in a lab of several groups.
+    has_origins: bool,
+    areas: RowAreas,
 }
 
 impl Row<'_> {
     /// The line that has the bar and the links.
     fn bar_y(&self) -> u16 {
-        self.server.y + self.server.height / 2
+        self.areas.bar.y
+    }
+
+    /// Whether the scale must reach back to the end of its WAL. One that will get no more would flatten all other lags.
+    fn is_following(&self, model: Model) -> bool {
+        let is_listed = self
+            .status
+            .is_some_and(|status| matches!(status.link, LinkStatus::LastKnown { .. }));
+        let has_diverged = self.extent.is_some_and(|extent| extent.bytes_beyond_fork() > 0);
+        let is_standby = self.status.is_some() && !self.node.is_restored && !has_diverged;
+        model.primary.as_ref() == Some(&self.node.name) || (is_standby && (self.node.is_responding() || is_listed))
     }
 }
 
-/// What all rows share.
+/// What the rows of a group share.
 struct Common {
     scale: Scale,
     /// Where the primary's timeline began, while some server hasn't followed it there.
     fork: Option<Lsn>,
     /// The end of the primary's WAL, while there is such a fork. Its standbys aren't missing anything beyond that.
     primary_end: Option<Lsn>,
-    /// The columns before the bar, where a server has a single line.
-    name_width: u16,
 }
 
-/// The lines of each server that is shown, by its index in the tree, from the top down.
-pub(super) fn layout(tree: &NodeTree, area: Rect, view: &View) -> Vec<(usize, Rect)> {
-    let mut branches: Vec<usize> = (0..tree.branches.len()).collect();
-    let position = |branch: &usize| {
-        tree.model
-            .node_names()
-            .position(|name| *name == tree.node(*branch).name)
-    };
-    branches.sort_by_cached_key(position);
+impl Common {
+    fn of(model: Model, rows: &[Row]) -> Self {
+        let fork = fork_to_mark(model, rows);
+        let extents = rows
+            .iter()
+            .filter_map(|row| Some((row.extent?, row.is_following(model))));
+        Self {
+            scale: Scale::of_wal(model, extents),
+            fork,
+            primary_end: fork.and(primary_end(model, rows)),
+        }
+    }
+}
 
-    let height = (area.height / (branches.len() as u16).max(1)).clamp(1, BOXED);
-    if branches.len() > usize::from(area.height) {
-        // The last line counts the others.
-        branches.sort_by_cached_key(|branch| importance(tree, *branch, view));
-        branches.truncate(usize::from(area.height.saturating_sub(1)));
-        branches.sort_by_cached_key(position);
+/// Every server that is drawn, with the number of its group.
+pub(super) fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
+    let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
+    let slots = layout::slots(&trees, area, view).into_iter();
+    slots
+        .map(|slot| (slot.group, &trees[slot.group].node(slot.branch).name, slot.lines))
+        .collect()
+}
+
+pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+    let theme = &view.theme;
+    let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
+    let slots = layout::slots(&trees, area, view);
+    let Some(first) = slots.first() else { return };
+
+    let conflict = conflict::row_to_show(lab);
+    let conflict_width = conflict.as_ref().map_or(0, |row| conflict::width(row, area.width));
+    let columns = Columns::new(lab, area.width, conflict_width);
+    let origins = Origins::of(lab);
+
+    for tree in &trees {
+        let of_group = slots.iter().filter(|slot| slot.group == tree.model.number);
+        let rows: Vec<Row> = of_group
+            .map(|slot| row(tree, slot.branch, columns.divide(slot.lines)))
+            .collect();
+        let common = Common::of(tree.model, &rows);
+
+        for row in &rows {
+            server::render(buf, row, tree, &common, view);
+            if row.has_origins {
+                origins.render(buf, row, tree.model, theme);
+            }
+            marked_write::render(buf, row, tree.model, (&common, &origins), lab, theme);
+            if let Some(conflict) = &conflict {
+                conflict::draw_value(buf, row, tree.model, conflict, theme);
+            }
+        }
+        clients::render(buf, &rows, tree, theme);
+        streams::render(buf, &rows, tree, theme);
     }
 
-    let margin = u16::from(area.height > height * branches.len() as u16 + u16::from(height == 1));
-    let lines = widgets::skip_top_rows(area, margin)
-        .rows()
-        .step_by(height.into())
-        .map(|line| Rect { height, ..line });
-    branches.into_iter().zip(lines).collect()
+    if lab.group_count() > 1 {
+        let areas = columns.divide(first.lines);
+        let in_heading = |column: Rect| Rect {
+            y: first.lines.y - 1,
+            ..column
+        };
+        origins.draw_heading(buf, in_heading(areas.bar), area.x, theme);
+        if first.lines.height < layout::BOXED {
+            widgets::line(buf, in_heading(areas.answer), Line::styled("   your row", theme.dim));
+        }
+        if let Some(conflict) = &conflict {
+            conflict::draw_heading(buf, in_heading(areas.conflict), conflict, lab.shared.now, theme);
+        }
+    }
+
+    let used = slots.last().map_or(0, |last| last.lines.bottom() - area.y);
+    let below = widgets::skip_top_rows(area, used);
+    if let Some((text, style)) = describe_hidden(&trees, &slots, view) {
+        let x = columns.divide(first.lines).server.x + 1;
+        widgets::draw_text_at(buf, below, x, below.y, &text, style);
+    } else if lab.shared.script.is_some() {
+        origins::draw_apply_errors(buf, below, lab, theme);
+    }
 }
 
-/// The servers with the lowest numbers are shown if not all fit.
-fn importance(tree: &NodeTree, branch: usize, view: &View) -> u8 {
+fn row<'a>(tree: &'a NodeTree, branch: usize, areas: RowAreas) -> Row<'a> {
+    let model = tree.model;
     let node = tree.node(branch);
-    if tree.is_selected(branch, view) {
-        0
-    } else if node.is_primary() {
-        1
-    } else if !is_plain_standby(tree, branch) {
-        2
-    } else if tree.sync_word(branch).is_some() {
-        3
-    } else {
-        4
+    let status = tree.standby_status(branch);
+    let is_required =
+        model.has_blocked_commits() && model.required_standbys().includes_standby(node.application_name());
+    Row {
+        node,
+        branch,
+        status,
+        extent: model.wal_extent(node, status),
+        is_awaited: is_required && !node.is_primary_now(),
+        has_origins: model.group_name.is_some() && model.primary.as_ref() == Some(&node.name),
+        areas,
     }
 }
 
@@ -124,60 +180,6 @@ fn is_plain_standby(tree: &NodeTree, branch: usize) -> bool {
     let node = tree.node(branch);
     let is_replaying = node.is_responding() && node.sample.as_ref().is_some_and(|sample| !sample.replay_paused);
     is_replaying && tree.upstream_stream_state(branch).is_live() && !tree.has_upstream_link_fault(branch)
-}
-
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View) {
-    let rows = rows(tree, area, view);
-    let fork = fork_to_mark(tree.model, &rows);
-    let common = Common {
-        scale: Scale::covering(tree.model, rows.iter().filter_map(|row| row.extent)),
-        fork,
-        primary_end: fork.and(primary_end(tree.model, &rows)),
-        name_width: server::name_column_width(tree.model),
-    };
-    for row in &rows {
-        server::render(buf, row, tree, &common, view);
-    }
-    clients::render(buf, &rows, tree, &view.theme);
-    streams::render(buf, &rows, tree, &view.theme);
-
-    if rows.len() < tree.branches.len() {
-        let (text, style) = describe_hidden(tree, &rows, view);
-        let x = rows.first().map_or(area.x, |row| row.server.x + 1);
-        widgets::draw_text_at(buf, area, x, area.bottom() - 1, &text, style);
-    }
-}
-
-fn rows<'a>(tree: &'a NodeTree, area: Rect, view: &View) -> Vec<Row<'a>> {
-    let model = tree.model;
-    let awaited = model.has_blocked_commits().then(|| model.required_standbys());
-    let (clients_width, link_width) = match area.width {
-        100.. => (20, 22),
-        72.. => (15, 17),
-        56.. => (4, 15),
-        _ => (4, 6),
-    };
-
-    let row = |(branch, lines): (usize, Rect)| {
-        let node = tree.node(branch);
-        let status = tree.standby_status(branch);
-        let columns = |x: u16, width: u16| Rect { x, width, ..lines };
-        let server_width = lines.width.saturating_sub(clients_width + link_width);
-        let is_required = awaited
-            .as_ref()
-            .is_some_and(|all| all.includes_standby(node.application_name()));
-        Row {
-            node,
-            branch,
-            status,
-            extent: model.wal_extent(node, status),
-            is_awaited: is_required && !node.is_primary_now(),
-            clients: columns(lines.x, clients_width),
-            server: columns(lines.x + clients_width, server_width),
-            link: columns(lines.x + clients_width + server_width, link_width),
-        }
-    };
-    layout(tree, area, view).into_iter().map(row).collect()
 }
 
 fn fork_to_mark(model: Model, rows: &[Row]) -> Option<Lsn> {
@@ -191,19 +193,31 @@ fn primary_end(model: Model, rows: &[Row]) -> Option<Lsn> {
     Some(primary.extent?.end)
 }
 
-fn describe_hidden(tree: &NodeTree, rows: &[Row], view: &View) -> (String, Style) {
-    let is_hidden = |branch: &usize| rows.iter().all(|row| row.branch != *branch);
-    let hidden: Vec<usize> = (0..tree.branches.len()).filter(is_hidden).collect();
-    let count = metrics::plural(hidden.len(), "more server");
+/// None if all servers are shown.
+fn describe_hidden(trees: &[NodeTree], slots: &[layout::Slot], view: &View) -> Option<(String, Style)> {
+    let mut hidden = 0;
+    let mut faulty = 0;
+    for (group, tree) in trees.iter().enumerate() {
+        for branch in 0..tree.branches.len() {
+            if slots.iter().all(|slot| (slot.group, slot.branch) != (group, branch)) {
+                hidden += 1;
+                let is_healthy = is_plain_standby(tree, branch) || tree.node(branch).accepts_writes();
+                faulty += usize::from(!is_healthy);
+            }
+        }
+    }
+
+    let count = metrics::plural(hidden, "more server");
     let offer = if view.medium.has_keys() && !view.zoom {
         " (+ shows them)"
     } else {
         ""
     };
-
-    match hidden.iter().filter(|branch| !is_plain_standby(tree, **branch)).count() {
-        0 => (format!("{count}, streaming{offer}"), view.theme.dim),
-        others => (format!("{count}, {others} with a fault{offer}"), view.theme.warn),
+    match (hidden, faulty) {
+        (0, _) => None,
+        (_, 0) if trees.len() > 1 => Some((format!("{count}{offer}"), view.theme.dim)),
+        (_, 0) => Some((format!("{count}, streaming{offer}"), view.theme.dim)),
+        _ => Some((format!("{count}, {faulty} with a fault{offer}"), view.theme.warn)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ratatui::style::Style;
 use replab_model::Model;
-use replab_model::cluster::command::Command;
+use replab_model::cluster::command::{Command, WorkloadCommand};
 use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::script::{Script, Step};
@@ -161,12 +161,19 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
             matches!(situation, Situation::FailedOver(failover, _) if failover.earlier_loss.is_some());
         return has_earlier_loss || matches!(situation, Situation::LostWrites(..));
     }
+    if command.is_conflict() && model.shared.script.is_none() {
+        return model
+            .shared
+            .current_conflict_row()
+            .is_some_and(|row| row.at == model.shared.compared_at);
+    }
     // A lesson's own shell commands and writes only prepare its next text.
     if command.shell_script().is_some() {
         return model.shared.script.is_some() && matches!(actor, Actor::Script | Actor::Lab);
     }
     if command.is_burst() {
-        return actor == Actor::Script;
+        let is_marked = *command == WorkloadCommand::Write(1).into() && model.shared.marked_write.is_some();
+        return actor == Actor::Script || is_marked;
     }
 
     let promotes_copy = command

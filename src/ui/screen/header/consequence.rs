@@ -3,8 +3,10 @@
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::failover::handover::HandoverKind;
 use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
+use replab_model::cluster::primaries::conflict_row::{ConflictRow, RowState};
 use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
@@ -33,7 +35,13 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
     }
 
     let is_serving = matches!(situation, Situation::Ok | Situation::Fault(_));
-    if is_serving && let Some(effect) = &model.commit_cost.effect {
+    if is_serving
+        && let Some(row) = model.shared.current_conflict_row()
+        && is_about_conflict(situation)
+    {
+        return describe_conflict(&row).to_vec();
+    }
+    if is_serving && let Some(effect) = model.measured_effect() {
         return measured_effect::sentences(effect).to_vec();
     }
 
@@ -51,6 +59,8 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
             .or_else(|| lost_writes::describe_earlier_loss(failover))
             .or_else(|| describe_other_troubles(model))
             .or_else(|| describe_commit_wait(model)),
+        Situation::ClientsMoved(_) => describe_other_troubles(model).or_else(|| describe_unsent_writes(model)),
+        Situation::StaleReads(_) => return describe_stale_servers(model),
         Situation::Fault(troubles) if matches!(troubles[..], [Trouble::Finding(_), ..]) => {
             explain_finding(situation, model).or(Some("`why` has the evidence, and the next step.".to_owned()))
         }
@@ -117,6 +127,72 @@ fn describe_timeout(model: Model) -> Option<String> {
     ))
 }
 
+/// Whether the state line has no fault to name that the conflict's sentence would distract from.
+fn is_about_conflict(situation: &Situation) -> bool {
+    let Situation::Fault(troubles) = situation else {
+        return true;
+    };
+    matches!(troubles[..], [Trouble::Finding(_), ..])
+}
+
+/// A long and a short form.
+fn describe_conflict(row: &ConflictRow) -> [String; 2] {
+    let [a, b] = &row.sides;
+    let key = &row.key;
+    match &row.state {
+        RowState::Diverged if row.other_rows > 0 => {
+            let rows = metrics::plural(row.other_rows as usize + 1, "row");
+            let short = format!("{rows} differed between {a} and {b}.");
+            [format!("{short} Replication won't repair them."), short]
+        }
+        RowState::Diverged => [
+            format!(
+                "Replication continues, and no client gets an error, but row {key} stays different on {a} and {b}."
+            ),
+            format!("No client gets an error, but row {key} stays different."),
+        ],
+        RowState::Stopped => [
+            format!(
+                "{a} and {b} wrote conflicting rows. All later writes wait behind them, and no client gets an error."
+            ),
+            "All later writes wait behind the conflicting rows.".to_owned(),
+        ],
+        RowState::Overwritten(loser) => [
+            format!(
+                "{a} and {b} agree on row {key}. What {loser} wrote is lost, although its client saw a successful commit."
+            ),
+            format!("{a} and {b} agree on row {key}, so what {loser} wrote is lost."),
+        ],
+    }
+}
+
+fn describe_unsent_writes(model: Model) -> Option<String> {
+    let primary = model.primary.as_ref()?;
+    Some(format!(
+        "Any writes that {primary} hadn't passed on yet stay there until it is back."
+    ))
+}
+
+/// The servers whose reads are stale, and what is wrong in the lab; the longest form first.
+fn describe_stale_servers(model: Model) -> Vec<String> {
+    let readers = &model.readers;
+    let is_stale = |name: &&NodeName| readers.stale_share_of(name).is_some_and(StaleShare::is_notable);
+    let servers = joined(readers.targets.nodes.iter().filter(is_stale), " and ");
+    let reads = if servers.is_empty() {
+        "They".to_owned()
+    } else {
+        format!("Reads from {servers}")
+    };
+
+    let sentence = format!("{reads} miss writes that were already acknowledged.");
+    let troubles = model.troubles();
+    if troubles.is_empty() {
+        return vec![sentence];
+    }
+    let troubles = format!("▲ {}", joined(troubles.iter().map(describe_trouble), "; "));
+    vec![format!("{sentence} {troubles}"), troubles]
+}
+
 /// What will end the time without a primary.
 fn describe_way_out(model: Model) -> Option<String> {
     if let Some(handover) = model.active_handover() {
@@ -126,9 +202,6 @@ fn describe_way_out(model: Model) -> Option<String> {
             "failover"
         };
         return Some(format!("A {name} is in progress."));
-    }
-    if let Some(group) = &model.writer.away {
-        return Some(format!("Its clients are writing to group {group} meanwhile."));
     }
     if let Some(rival) = model.rival_primaries().next() {
         return Some(format!(
@@ -160,7 +233,7 @@ fn describe_unlogged_tables(model: Model) -> Option<String> {
     (!tables.is_empty()).then(|| format!("▲ These unlogged tables are empty now: {}", tables.join(", ")))
 }
 
-/// What is wrong after a failover, except for the former primary that caused it.
+/// What else is wrong, besides the failure of a primary that the state line is about.
 fn describe_other_troubles(model: Model) -> Option<String> {
     let is_former_primary = |name: &NodeName| model.node(name).is_some_and(Node::is_primary);
     let mut troubles = model.troubles();
@@ -212,6 +285,7 @@ fn describe_commit_wait(model: Model) -> Option<String> {
             None => "Commits don't wait for a standby.".to_owned(),
         },
         _ if required.blocked => format!("The next commit would be blocked, because it needs {awaited}."),
+        _ if model.group_name.is_some() => format!("Commits on {server} wait for {awaited}."),
         _ => format!("Each commit waits for {awaited}."),
     })
 }

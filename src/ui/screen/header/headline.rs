@@ -5,6 +5,7 @@ use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::replication::sync_rule::CandidateState;
 use replab_model::cluster::symptom::Level;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Failover, Loss, Severity, Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
@@ -89,6 +90,15 @@ impl Headline {
                 Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
             }
             Situation::FailedOver(failover, loss) => failed_over("◆", failover, *loss),
+            Situation::ClientsMoved(host) => {
+                let down = describe_missing_primary(model, model.primary.as_ref());
+                let text = format!("{down}; its clients write to {host}");
+                Self::new("▲ FAULT:", [text.clone()], text)
+            }
+            Situation::StaleReads(share) => {
+                let text = describe_stale_share(*share);
+                Self::new("▲ STALE READS:", [text.to_owned()], capitalize(text))
+            }
             Situation::Fault(troubles) => fault(troubles),
             Situation::Ok => Self::new("✔ OK", describe_healthy(model), writes::describe_rate(model)),
         }
@@ -308,6 +318,17 @@ pub(super) fn describe_trouble(trouble: &Trouble) -> String {
     }
 }
 
+fn describe_stale_share(share: StaleShare) -> &'static str {
+    match share {
+        StaleShare::None => "no read is stale",
+        StaleShare::Few => "a few reads are stale",
+        StaleShare::Quarter => "about a quarter of the reads are stale",
+        StaleShare::Half => "about half of the reads are stale",
+        StaleShare::Most => "most reads are stale",
+        StaleShare::NearlyAll => "nearly all reads are stale",
+    }
+}
+
 fn describe_healthy(model: Model) -> Vec<String> {
     if model.shared.primaries.len() > 1 {
         return vec![format!("{} primaries accept writes", model.shared.primaries.len())];
@@ -317,6 +338,12 @@ fn describe_healthy(model: Model) -> Vec<String> {
     };
 
     let short = format!("{primary} is the primary");
+    if model.shared.script.is_none()
+        && let Some(share) = model.readers.latest.share()
+    {
+        return vec![format!("{short}, and {}", describe_stale_share(share)), short];
+    }
+
     let is_streaming = |node: &&Node| node.is_standby() && node.receiver().is_some();
     match model.nodes.iter().filter(is_streaming).count() {
         0 => vec![short],

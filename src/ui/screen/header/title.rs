@@ -11,7 +11,7 @@ use replab_model::{LabStage, Model, Node};
 
 use crate::panels::rule_text;
 use crate::text::{metrics, prose};
-use crate::theme::Theme;
+use crate::theme::{ColourMode, Theme};
 use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
 
@@ -25,7 +25,10 @@ const MIN_COMMAND_WIDTH: usize = 16;
 
 pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    buf.set_style(area, theme.badge);
+    // Without colour, a filled line would run together with an alarm in the next one.
+    if theme.mode != ColourMode::None {
+        buf.set_style(area, theme.badge);
+    }
 
     let has_keys = view.medium == Medium::Terminal;
     let mut right = clock_line(model, view);
@@ -39,10 +42,11 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     } else {
         ""
     };
-    let group = model
-        .group_name
-        .as_ref()
-        .map_or(String::new(), |name| format!(" · group {name}{key}"));
+    // A sandbox shows the whole lab, so only its rule names a group.
+    let group = match &model.group_name {
+        Some(name) if model.shared.script.is_some() => format!(" · group {name}{key}"),
+        _ => String::new(),
+    };
     let mut left = line![span!(theme.strong; " replab{group}")];
 
     let (rule, stale_note, style) = if view.hides_panels(model) {
@@ -182,7 +186,11 @@ fn clock_line(model: Model, view: &View) -> Line<'static> {
 fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style) {
     let is_fresh = model.write_target_node().is_some_and(Node::is_responding) && model.shared.engine_down.is_none();
     let stale_note = if is_fresh { "" } else { " (last known)" };
-    let prefix = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!("{server}: "));
+    let server = match model.group_name {
+        Some(_) if model.shared.script.is_none() => model.write_target_name(),
+        _ => rule_text::serving_primary_if_ambiguous(model),
+    };
+    let prefix = server.map_or(String::new(), |server| format!("{server}: "));
 
     match model.write_target_rule_text() {
         None if model.shared.stage != LabStage::Live => (String::new(), "", theme.dim),

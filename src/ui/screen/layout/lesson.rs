@@ -139,7 +139,9 @@ impl PaneAllocator<'_> {
             return self.lay_out_wal_bars(area);
         }
 
-        let fits = |panel| fits_beside_cluster(panel, area) || self.fits_below_cluster(panel, area);
+        // Beside a table, the bars of several groups have no room for their labels.
+        let leaves_labels = !self.has_groups() || fits_beside_diagram(area);
+        let fits = |panel| (leaves_labels && fits_beside_cluster(panel, area)) || self.fits_below_cluster(panel, area);
         let Some(panel) = self.panel_to_show(fits) else {
             return self.place_panel(Panel::Cluster, area);
         };
@@ -153,7 +155,7 @@ impl PaneAllocator<'_> {
 
     /// The bars need the whole width. As in a sandbox, the timeline is below them, if it fits.
     fn lay_out_wal_bars(&mut self, area: Rect) {
-        let (bars, rest) = split_rows(area, wal_bars::needed_height(self.model, area.height, area.height));
+        let (bars, rest) = split_rows(area, wal_bars::needed_height(self.lab, area.height, area.height));
         self.place_panel(Panel::Cluster, bars);
         if rest.height >= DIAGRAM.1 {
             self.place_panel(Panel::Timeline, rest);

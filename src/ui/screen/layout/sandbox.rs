@@ -21,17 +21,12 @@ const FULL_PANEL_HEIGHT: u16 = 17;
 const MIN_FURTHER_HEIGHT: u16 = 7;
 const TRACE_HEIGHT: u16 = 12;
 
-/// Lines of the drawing of several primaries.
-const MIN_MESH_HEIGHT: u16 = 8;
-const MAX_MESH_HEIGHT: u16 = 18;
-
-/// Columns from which the subscriptions fit beside that drawing, and the standbys' table beside the journal.
-const WIDTH_FOR_SUBSCRIPTIONS: u16 = 78;
+/// Columns from which the standbys' table fits beside the journal.
 const WIDTH_FOR_TWO_TABLES: u16 = 160;
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_sandbox(&mut self, body: Rect) {
-        let shared_height = body.height.saturating_sub(summary::needed_height(body, self.model));
+        let shared_height = body.height.saturating_sub(summary::needed_height(self.model));
         let mut cluster_height = self.cluster_height(shared_height);
 
         // A trace needs a line for each message, so the cluster may have to do with a single one.
@@ -41,7 +36,7 @@ impl PaneAllocator<'_> {
         }
 
         let (cluster, rest) = split_rows(body, cluster_height);
-        self.place_cluster(cluster);
+        self.place_panel(Panel::Cluster, cluster);
         let rest = self.place_summary(rest);
 
         let has_further_panels = rest.height >= FULL_PANEL_HEIGHT + MIN_FURTHER_HEIGHT;
@@ -67,23 +62,7 @@ impl PaneAllocator<'_> {
 
         let most = shared_height.saturating_sub(min_panel_height).max(shared_height / 3);
         let comfortable = shared_height.saturating_sub(usual_panel_height);
-        if self.has_groups() {
-            comfortable
-                .clamp(MIN_MESH_HEIGHT, MAX_MESH_HEIGHT)
-                .min(most.max(shared_height / 2))
-        } else {
-            topology::wal_bars::needed_height(self.model, comfortable, most)
-        }
-    }
-
-    fn place_cluster(&mut self, area: Rect) {
-        if self.has_groups() && area.width >= WIDTH_FOR_SUBSCRIPTIONS && area.height > 1 {
-            let (cluster, subscriptions) = split_columns(area, area.width * 43 / 100);
-            self.place_panel(Panel::Cluster, cluster);
-            self.place_panel(Panel::Replication, subscriptions);
-        } else {
-            self.place_panel(Panel::Cluster, area);
-        }
+        topology::wal_bars::needed_height(self.lab, comfortable, most)
     }
 
     fn place_further_tables(&mut self, area: Rect) {
@@ -96,7 +75,7 @@ impl PaneAllocator<'_> {
         } else {
             Panel::Replication
         };
-        if area.width < WIDTH_FOR_TWO_TABLES || self.is_placed(table) {
+        if area.width < WIDTH_FOR_TWO_TABLES {
             return self.place_panel(Panel::Journal, area);
         }
 
@@ -114,8 +93,9 @@ impl PaneAllocator<'_> {
 
     /// Whether a panel stands beside the cluster while the shell has the lower part of the screen.
     pub(super) fn needs_panel_beside_cluster(&self) -> bool {
-        let is_plain_sandbox = self.model.shared.script.is_none() && !self.has_groups();
         let deck = self.unplaced_panels();
-        !is_plain_sandbox || deck.contains(&self.view.focus) || self.front_panel(&deck) != Some(Panel::Timeline)
+        self.model.shared.script.is_some()
+            || deck.contains(&self.view.focus)
+            || self.front_panel(&deck) != Some(Panel::Timeline)
     }
 }

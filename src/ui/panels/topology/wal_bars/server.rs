@@ -11,8 +11,10 @@ use replab_model::cluster::work::ledger;
 use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Model, Node};
 
-use super::bar::{self, BarLook, BarShape, Emphasis};
-use super::{BOXED, Common, Row, is_plain_standby};
+use super::bar::{self, BarLook, BarShape, Emphasis, Thickness};
+use super::layout::BOXED;
+use super::{Common, Row, is_plain_standby};
+use crate::marks;
 use crate::panels::topology::card::{NodeCard, fit_note};
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
@@ -27,26 +29,18 @@ const NOTABLE_LAG_BYTES: u64 = 8 * 1024;
 /// From this width on, a box also has the server's position and timeline.
 const MIN_WIDTH_FOR_POSITION: u16 = 110;
 
-/// In a single line: the columns for a state such as "no answer", and for the longest name.
-const STATE_WIDTH: u16 = 9;
-const MAX_NAME_WIDTH: u16 = 12;
-
 const LEASE_GAUGE_WIDTH: u64 = 6;
-
-pub(super) fn name_column_width(model: Model) -> u16 {
-    let longest = model.node_names().map(|name| name.as_str().len()).max().unwrap_or(0);
-    (longest as u16).min(MAX_NAME_WIDTH) + STATE_WIDTH + 5
-}
 
 pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Common, view: &View) {
     let theme = &view.theme;
-    let area = row.server;
+    let area = row.areas.server;
     let model = tree.model;
     let is_selected = tree.is_selected(row.branch, view);
     let stranded = stranded_writes(row.node, model);
     let change = model.change_that_abandoned(row.node);
     let is_lossy = change.is_some_and(|change| model.has_lost_writes(change));
-    let has_lost_writes = stranded.is_some() || (bytes_beyond_fork(row) > 0 && is_lossy);
+    let has_lost_writes =
+        stranded.is_some() || has_lost_marked_write(row.node, model) || (bytes_beyond_fork(row) > 0 && is_lossy);
     let alarm = if has_lost_writes && !row.node.is_restored {
         Some(theme.bad)
     } else {
@@ -58,37 +52,35 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     }
 
     let mut title = title_line(row, model, alarm, is_selected, theme);
-    let (title_area, bar_area, mut note_area) = if area.height > 1 {
+    if area.height > 1 {
         title.extend(lease_spans(row.node, model, theme));
-        divide_lines(area, title.width() as u16)
+    }
+    // In a single line, the note may cover the part of the bar that the server hasn't replayed.
+    let mut note_area = if area.height > 1 {
+        widgets::split_columns(row.areas.title, title.width() as u16).1
     } else {
-        divide_line(area, common.name_width)
+        row.areas.bar
     };
-    if prose::loses_text(&title, title_area.width.into()) {
+    if prose::loses_text(&title, row.areas.title.width.into()) {
         title.spans.truncate(2);
     }
-    widgets::line(buf, title_area, title);
+    widgets::line(buf, row.areas.title, title);
 
-    if let Some(extent) = row.extent {
-        let emphasis = Emphasis {
-            is_held_back: row.is_awaited || (row.status.is_some() && is_stopped(row)),
-            has_lost_writes: stranded.is_some(),
-        };
-        let shape = BarShape::of(extent, &common.scale, bar_area.width, emphasis);
+    if let Some(shape) = shape(row, model, common) {
+        let line = row.areas.bar;
         let target = common
             .primary_end
-            .map_or(bar_area.width, |end| common.scale.columns(end, bar_area.width));
-        bar::render(buf, bar_area, shape, target, &look(row, alarm, theme));
+            .map_or(line.width, |end| common.scale.columns(end.0, line.width));
+        bar::render(buf, line, shape, &common.scale, target, &look(row, model, alarm, theme));
+        draw_own_timeline(buf, line, row, model, common, view);
         if area.height == 1 {
             let filled = if shape.overhang > shape.received {
                 shape.overhang
             } else {
                 shape.replayed
             };
-            note_area.x += filled;
-            note_area.width -= filled;
+            note_area = widgets::split_columns(line, filled).1;
         }
-        draw_own_timeline(buf, bar_area, row, model, common, view);
     }
 
     if shows_position(row, view) {
@@ -104,37 +96,21 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     }
 }
 
-/// The areas of the title, the bar and the note, if the bar has a line of its own.
-fn divide_lines(area: Rect, title_width: u16) -> (Rect, Rect, Rect) {
-    let is_boxed = area.height >= BOXED;
-    let top = widgets::inset_horizontally(widgets::top_rows(area, 1), is_boxed.into());
-    let bar = widgets::inset_horizontally(top, 1);
-    let title_width = title_width.min(top.width);
-    let note = Rect {
-        x: top.x + title_width,
-        width: top.width - title_width,
-        ..top
+/// The shape of the server's WAL bar; None if it has none.
+pub(super) fn shape(row: &Row, model: Model, common: &Common) -> Option<BarShape> {
+    if row.has_origins {
+        return None;
+    }
+    let emphasis = Emphasis {
+        is_held_back: row.is_awaited || (row.status.is_some() && is_stopped(row)),
+        has_lost_writes: stranded_writes(row.node, model).is_some() || has_lost_marked_write(row.node, model),
     };
-    (top, Rect { y: area.y + 1, ..bar }, note)
+    Some(BarShape::of(row.extent?, &common.scale, row.areas.bar.width, emphasis))
 }
 
-/// The same for a single line. The note may cover the part of the bar that the server hasn't replayed.
-fn divide_line(area: Rect, name_width: u16) -> (Rect, Rect, Rect) {
-    let name_width = name_width.min(area.width * 2 / 3);
-    let rest = Rect {
-        x: area.x + name_width,
-        width: area.width - name_width,
-        ..area
-    };
-    let title = Rect {
-        width: name_width,
-        ..area
-    };
-    let bar = Rect {
-        width: rest.width.saturating_sub(1),
-        ..rest
-    };
-    (title, bar, rest)
+fn has_lost_marked_write(node: &Node, model: Model) -> bool {
+    let marked = model.shared.marked_write.as_ref();
+    marked.is_some_and(|marked| marked.server == node.name && marked.is_lost(model))
 }
 
 fn bytes_beyond_fork(row: &Row) -> u64 {
@@ -153,7 +129,7 @@ fn is_stopped(row: &Row) -> bool {
 /// Red if the clients are suffering from this server's state, and amber if it only puts them at risk.
 fn alarm_style(row: &Row, model: Model, theme: &Theme) -> Option<Style> {
     let node = row.node;
-    let is_needed = model.write_target_name() == Some(&node.name);
+    let is_needed = model.write_target_name() == Some(&node.name) && model.writer.away.is_none();
     let is_rival = node.is_primary() && node.accepts_writes() && model.primary.as_ref() != Some(&node.name);
     let is_paused = node.sample.as_ref().is_some_and(|sample| sample.replay_paused) && !node.is_restored;
 
@@ -180,17 +156,17 @@ fn draw_box(buf: &mut Buffer, row: &Row, alarm: Option<Style>, theme: &Theme) {
     Block::bordered()
         .border_type(kind)
         .border_style(style)
-        .render(row.server, buf);
+        .render(row.areas.server, buf);
 }
 
 fn shows_position(row: &Row, view: &View) -> bool {
-    row.server.height >= BOXED && (view.zoom || row.server.width >= MIN_WIDTH_FOR_POSITION)
+    row.areas.server.height >= BOXED && (view.zoom || row.areas.server.width >= MIN_WIDTH_FOR_POSITION)
 }
 
 /// Writes the server's position and timeline at the left of its lower border, unless the fork is marked there.
 fn draw_position(buf: &mut Buffer, row: &Row, tree: &NodeTree, theme: &Theme) {
     let card = NodeCard::of(tree, row.branch, theme);
-    let border = widgets::inset_horizontally(widgets::last_row(row.server), 1);
+    let border = widgets::inset_horizontally(widgets::last_row(row.areas.server), 1);
     let text = format!(" {} {}{} ", card.lsn, card.timeline, card.timeline_creator);
     let is_free = |x: u16| {
         buf.cell((x, border.y))
@@ -215,12 +191,13 @@ fn title_line(row: &Row, model: Model, alarm: Option<Style>, is_selected: bool, 
     let mut line = Line::from(span!(theme.key; "{}", if is_selected { "▸" } else { " " }));
     line.push_span(span!(name_style; "{} {}", badge.glyph, node.name));
     let is_old_primary = node.is_primary() && node.has_failed() && model.write_target_name() != Some(&node.name);
-    let is_roomy = row.server.height > 1;
+    let is_roomy = row.areas.server.height > 1;
     line.push_span(span!(style.not_bold(); " {} ", badge.word));
     if is_old_primary && is_roomy {
         line.push_span(span!(theme.dim; "· old primary "));
     }
-    if is_roomy && let Some(region) = model.shared.regions.region(&node.name) {
+    let region = model.shared.regions.region(&node.name);
+    if is_roomy && let Some(region) = region.filter(|region| **region != node.name) {
         line.push_span(span!(theme.dim; "· {region} "));
     }
     line
@@ -286,21 +263,33 @@ fn stranded_writes(node: &Node, model: Model) -> Option<Stranded> {
     (writes > 0).then_some(Stranded { writes, is_found })
 }
 
-fn look(row: &Row, alarm: Option<Style>, theme: &Theme) -> BarLook {
-    let node = row.node;
-    let style = if !node.is_responding() {
+/// The colour of the writes that a server has: one if they were written there, another if they were replicated.
+pub(super) fn solid_style(node: &Node, is_own: bool, theme: &Theme) -> Style {
+    if !node.is_responding() {
         theme.dim
-    } else if node.is_primary() {
+    } else if is_own {
         theme.primary.not_bold()
     } else {
         theme.steps[1]
-    };
-    // Bars in adjacent lines mustn't run together.
-    let solid = if row.server.height == 1 { '▆' } else { '█' };
+    }
+}
+
+pub(super) fn thickness(row: &Row, model: Model) -> Thickness {
+    if row.areas.server.height > 1 {
+        Thickness::Full
+    } else if model.group_name.is_some() && !row.has_origins {
+        Thickness::Thin
+    } else {
+        Thickness::Reduced
+    }
+}
+
+fn look(row: &Row, model: Model, alarm: Option<Style>, theme: &Theme) -> BarLook {
     let is_following = row.status.is_some() && bytes_beyond_fork(row) == 0;
 
     BarLook {
-        solid: (solid, style),
+        thickness: thickness(row, model),
+        solid: solid_style(row.node, row.node.is_primary(), theme),
         overhang: alarm.unwrap_or(theme.dim),
         missing: is_following.then(|| alarm.unwrap_or(theme.dim)),
     }
@@ -318,8 +307,8 @@ fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, comm
         return;
     }
 
-    let from = line.x + scale.columns(fork, line.width);
-    let to = line.x + scale.columns(extent.replayed, line.width);
+    let from = line.x + scale.columns(fork.0, line.width);
+    let to = line.x + scale.columns(extent.replayed.0, line.width);
     let cells = Rect {
         x: from,
         width: to.saturating_sub(from),
@@ -327,9 +316,9 @@ fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, comm
     };
     buf.set_style(cells, theme.good);
     if from < to {
-        fill_row(buf, from..from + 1, line.y, '┃', theme.strong);
+        fill_row(buf, from..from + 1, line.y, marks::FORK, theme.strong);
     }
-    if row.node.is_primary() && row.server.height >= BOXED {
+    if row.node.is_primary() && row.areas.server.height >= BOXED {
         let number = row.node.sample.as_ref().map_or(0, |sample| sample.timeline);
         let short = format!("┻ timeline {number} ");
         let long = shows_position(row, view).then(|| format!("{short}forks at {fork} "));
@@ -337,7 +326,7 @@ fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, comm
         let label = prose::first_fitting(long.into_iter().chain([short]), (line.right() - x).into());
         draw_text_at(
             buf,
-            row.server,
+            row.areas.server,
             x,
             line.y + 1,
             label.as_deref().unwrap_or("┻"),
@@ -372,15 +361,17 @@ fn note(
         return (format!("{} diverged", metrics::format_bytes(bytes)), None);
     }
 
-    let text = match row.status {
-        None if model.primary.as_ref() == Some(&node.name) && node.is_responding() => "newest WAL".to_owned(),
-        None => String::new(),
-        Some(status) => match status.behind {
-            Some(bytes) if bytes >= NOTABLE_LAG_BYTES || (bytes > 0 && !is_plain_standby(tree, row.branch)) => {
-                format!("{} behind", metrics::format_bytes(bytes))
-            }
-            _ => String::new(),
-        },
+    // The end of a silent primary's WAL is unknown, and in a split brain each side has a newest WAL of its own.
+    let primary = model
+        .primary_node()
+        .filter(|primary| primary.is_responding() || primary.is_down());
+    let is_newest = node.is_responding() && !row.has_origins && model.rival_primaries().next().is_none();
+    let text = match (primary, row.status.and_then(|status| model.bytes_behind(status))) {
+        (Some(primary), _) if primary.name == node.name && is_newest => "newest WAL".to_owned(),
+        (Some(_), Some(bytes)) if bytes >= NOTABLE_LAG_BYTES || (bytes > 0 && !is_plain_standby(tree, row.branch)) => {
+            format!("{} behind", metrics::format_bytes(bytes))
+        }
+        _ => String::new(),
     };
     (text, None)
 }

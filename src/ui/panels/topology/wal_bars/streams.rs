@@ -1,6 +1,7 @@
 //! The replication links. The primary's standbys hang on one trunk, whose line shows the rule: thin for asynchronous
 //! replication, heavy for `FIRST`, and double for `ANY`. A standby's own line is like the trunk if commits wait for it.
-//! One that follows another server only names that server, so that no lines cross.
+//! One that follows another server only names that server, so that no lines cross. An old primary has no link,
+//! but it shows a cut, which would keep it from rejoining.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
@@ -9,6 +10,7 @@ use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::vocabulary::terms::SyncState;
 
 use super::{Row, fitting_link_label};
+use crate::marks;
 use crate::panels::topology::graph::draw_moving_dots;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
@@ -67,6 +69,13 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
         }
     }
 
+    let is_cut_off =
+        |row: &&Row| source.is_some_and(|source| *source != row.node.name && model.is_link_cut(source, &row.node.name));
+    for row in rows.iter().filter(|row| row.status.is_none()).filter(is_cut_off) {
+        let text = format!("{}╍ cut", marks::CUT);
+        draw_text_at(buf, row.areas.link, row.areas.link.x, row.bar_y(), &text, theme.warn);
+    }
+
     if let Some(row) = source_row
         && !branches.is_empty()
     {
@@ -76,7 +85,7 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
             theme.primary.not_bold()
         };
         let x = trunk_x(row);
-        fill_row(buf, row.link.x..x, row.bar_y(), weight.horizontal(), style);
+        fill_row(buf, row.areas.link.x..x, row.bar_y(), weight.horizontal(), style);
         if let SyncRule::Any(count, _) = rule {
             draw_label(buf, row, row.bar_y(), &format!("any {count}"), style);
         }
@@ -91,7 +100,7 @@ fn sync_state(row: &Row) -> Option<SyncState> {
 }
 
 fn trunk_x(row: &Row) -> u16 {
-    row.link.right().saturating_sub(2)
+    row.areas.link.right().saturating_sub(2)
 }
 
 fn line_style(weight: Weight, theme: &Theme) -> Style {
@@ -138,25 +147,29 @@ fn draw_branch(buf: &mut Buffer, row: &Row, tree: &NodeTree, weight: Weight, is_
     };
 
     let y = row.bar_y();
-    let end = if is_on_trunk { trunk_x(row) } else { row.link.x + 3 };
-    fill_row(buf, row.link.x..end, y, line, style);
+    let end = if is_on_trunk {
+        trunk_x(row)
+    } else {
+        row.areas.link.x + 3
+    };
+    fill_row(buf, row.areas.link.x..end, y, line, style);
     if stream.is_busy() && is_on_trunk {
-        let path: Vec<(u16, u16)> = (row.link.x + 1..end).rev().map(|x| (x, y)).collect();
-        draw_moving_dots(buf, row.link, &path, tree.model.shared.now, theme);
+        let path: Vec<(u16, u16)> = (row.areas.link.x + 1..end).rev().map(|x| (x, y)).collect();
+        draw_moving_dots(buf, row.areas.link, &path, tree.model.shared.now, theme);
     }
-    draw_text_at(buf, row.link, row.link.x, y, head, style);
+    draw_text_at(buf, row.areas.link, row.areas.link.x, y, head, style);
 
     let role = match (&row.node.upstream, is_on_trunk) {
         (Some(upstream), false) => format!("from {upstream}"),
         _ => role_word(row, stream).to_owned(),
     };
     match tree.upstream_link_label(row.branch, label_width(row)) {
-        Some(fault) if row.link.height > 1 => {
+        Some(fault) if row.areas.link.height > 1 => {
             draw_label(buf, row, y - 1, &fault, style);
             draw_label(buf, row, y, &role, style);
         }
         Some(fault) => {
-            let both = format!("{role}, {fault}");
+            let both = format!("{role}, {}", fault.trim_end_matches(" away"));
             let fits = prose::width(&both) <= label_width(row);
             draw_label(buf, row, y, if fits { &both } else { &fault }, style);
         }
@@ -175,7 +188,7 @@ fn role_word(row: &Row, stream: StreamState) -> &'static str {
 }
 
 fn label_width(row: &Row) -> usize {
-    usize::from(row.link.width.saturating_sub(5))
+    usize::from(row.areas.link.width.saturating_sub(5))
 }
 
 /// Writes as many words as fit, in the middle of a link.
@@ -186,6 +199,6 @@ fn draw_label(buf: &mut Buffer, row: &Row, y: u16, text: &str, style: Style) {
         return;
     }
 
-    let x = row.link.x + 1 + ((available - prose::width(text)) / 2) as u16;
-    draw_text_at(buf, row.link, x, y, &format!(" {text} "), style);
+    let x = row.areas.link.x + 1 + ((available - prose::width(text)) / 2) as u16;
+    draw_text_at(buf, row.areas.link, x, y, &format!(" {text} "), style);
 }

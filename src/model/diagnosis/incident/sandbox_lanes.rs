@@ -1,0 +1,80 @@
+//! The lanes that only a sandbox's timeline has: the readers, the subscriptions of each primary, and the rows that the
+//! primaries share. Their changes begin no incident.
+
+use crate::cluster::primaries::conflict_row::ConflictRow;
+use crate::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::cluster::work::stale_share::StaleShare;
+use crate::diagnosis::incident::IncidentLog;
+use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneState};
+use crate::{Model, NodeName};
+
+impl IncidentLog {
+    pub(super) fn follow_sandbox_lanes(&mut self, model: Model) {
+        self.enter_sandbox_state(&LaneOwner::Readers, readers_state(model), None);
+        if model.group_name.is_none() {
+            return;
+        }
+
+        let stopped: Vec<&SubscriptionStatus> = model
+            .incoming_subscriptions()
+            .filter(|status| has_stopped(status, model))
+            .collect();
+        for node in &model.nodes {
+            let (state, publisher) = match stopped[..] {
+                [only] if only.subscriber == node.name => (LaneState::NotReceiving, Some(&only.publisher)),
+                [first, ..] if first.subscriber == node.name => (LaneState::NotReceiving, None),
+                _ => (LaneState::Absent, None),
+            };
+            self.enter_sandbox_state(&LaneOwner::Node(node.name.clone()), state, publisher);
+        }
+
+        if model.number == 0 {
+            self.enter_sandbox_state(&LaneOwner::Rows, rows_state(model), None);
+        }
+    }
+
+    fn enter_sandbox_state(&mut self, owner: &LaneOwner, state: LaneState, peer: Option<&NodeName>) {
+        if let Some(lane) = self.sandbox_lanes.iter_mut().find(|lane| lane.owner == *owner) {
+            lane.enter(self.now, state, peer);
+        } else if state != LaneState::Absent {
+            let mut lane = Lane {
+                owner: owner.clone(),
+                spans: Vec::new(),
+            };
+            lane.enter(self.now, state, peer);
+            self.sandbox_lanes.push(lane);
+        }
+    }
+}
+
+fn readers_state(model: Model) -> LaneState {
+    match model.readers.latest.share() {
+        Some(StaleShare::None) => LaneState::FreshReads,
+        Some(StaleShare::Few) => LaneState::FewStaleReads,
+        Some(_) => LaneState::StaleReads,
+        None if model.readers.nodes.is_empty() => LaneState::Absent,
+        None => LaneState::NoAnswer,
+    }
+}
+
+/// A subscription that is only late is in the lag graph, and a publisher that is down has a lane of its own.
+fn has_stopped(status: &SubscriptionStatus, model: Model) -> bool {
+    match status.state {
+        SubscriptionState::Unseen => false,
+        SubscriptionState::Failing | SubscriptionState::Disabled | SubscriptionState::Missing => true,
+        SubscriptionState::Streaming
+        | SubscriptionState::Connected
+        | SubscriptionState::Copying
+        | SubscriptionState::Silent
+        | SubscriptionState::Idle => model.is_link_cut(&status.publisher, &status.subscriber),
+    }
+}
+
+fn rows_state(model: Model) -> LaneState {
+    let has_differing_row = model.shared.conflict_row.as_ref().is_some_and(ConflictRow::differs);
+    if has_differing_row || !model.shared.differences.is_empty() {
+        LaneState::RowsDiffer
+    } else {
+        LaneState::Absent
+    }
+}
