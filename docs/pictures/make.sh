@@ -25,4 +25,4 @@ picture() { "$replab" export "$1" --quiet --size 80x24 --svg "$2" -o "$3"; }
 picture ../../assets/recordings/01-*.replab 11s standbys.svg
 picture ../../assets/recordings/07-*.replab 21.6s blocked.svg
 picture ../../assets/recordings/28-*.replab 42s conflict.svg
-picture ../../assets/recordings/31-*.replab 10s regions.svg
+picture ../../assets/recordings/31-*.replab 6s regions.svg

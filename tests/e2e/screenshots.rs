@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ratatui::buffer::Buffer;
+use ratatui::text::{Line, Span};
+use ratatui::widgets::{Clear, Widget};
 use replab_ui::{ColourMode, Shade, Theme};
 
 use crate::support::env::{Backend, TestEnv};
@@ -44,24 +46,47 @@ fn write(svg: &str, name: &str) {
     std::fs::write(dir.join(name).with_extension("svg"), svg).unwrap();
 }
 
-/// The README's animation, in real time: a synchronous standby freezes and blocks commits, and later replaces the
-/// primary without a loss.
+/// Replaces a picture's last line with the keys that were pressed, and what they do.
+fn with_caption(mut picture: Buffer, keys: &str, meaning: &str) -> Buffer {
+    let line = picture.area.rows().next_back().unwrap();
+    let keys = Span::styled(format!("  {keys}  "), theme().badge_info);
+    let meaning = Span::styled(format!("  {meaning}"), theme().strong);
+    Clear.render(line, &mut picture);
+    picture.set_style(line, theme().base);
+    Line::from(vec![keys, meaning]).centered().render(line, &mut picture);
+    picture
+}
+
+/// The README's animation, in real time: one row reaches every server, and the next one is lost in a failover.
 fn save_animation(mut lab: Terminal) {
     lab.until_text(phrases::LIVE);
     lab.keys("X");
 
-    // What is typed after each picture.
-    let story = ["S", ":freeze s1", "", ":thaw s1", "k", "", "O", "", "", ""];
+    // What is typed, what it does, and for how many pictures that is shown.
+    let story = [
+        ("1", "writes a row, which reaches every server", 1),
+        (":cut p | s1 s2", "cuts the primary off from its standbys", 2),
+        ("1", "writes another row, which only the primary has", 2),
+        ("k", "kills the primary", 1),
+        ("O", "fails over to a standby", 2),
+        ("v", "counts the lost writes", 2),
+    ];
+    let mut seconds = (FIRST_FRAME_S..).step_by(FRAME_S as usize);
+    let mut await_next_second = |lab: &mut Terminal| lab.until_text(&format!("live 00:{}", seconds.next().unwrap()));
+    await_next_second(&mut lab);
+
     let mut frames = Vec::new();
-    for (second, keys) in (FIRST_FRAME_S..).step_by(FRAME_S as usize).zip(story) {
-        lab.until_text(&format!("live 00:{second}"));
-        frames.push(stable_picture(&lab));
+    for (keys, meaning, pictures) in story {
         match keys.strip_prefix(':') {
             Some(command) => lab.command(command),
             None => lab.keys(keys),
         }
+        for _ in 0..pictures {
+            await_next_second(&mut lab);
+            frames.push(with_caption(stable_picture(&lab), keys, meaning));
+        }
     }
-    lab.until_text("nothing was lost");
+    lab.until_text("your row is lost");
 
     write(&replab_ui::animated_svg(&frames, &theme(), FRAME_S), "sandbox");
 }
@@ -122,14 +147,16 @@ fn pictures_of_the_main_screens() {
     drop(lesson);
 
     let mut mesh = start(&["up", "--masters", "3"]);
-    mesh.until("a streaming subscription", |s| {
-        s.split("a → b")
-            .skip(1)
-            .any(|rest| rest.trim_start().starts_with("streaming"))
-            .then_some(())
-    });
+    mesh.until_text("live 00:12");
     mesh.command("conflict update-update a b");
-    mesh.until_text("diverged");
-    mesh.until_no("diverged");
+    mesh.until_text("stays different");
+    mesh.until_text("live 00:20");
     save(&mesh, "screen-primaries");
+    drop(mesh);
+
+    let mut replicas = start(&["up", "--readers", "2"]);
+    replicas.until_text("live 00:10");
+    replicas.command("set recovery_min_apply_delay 500ms on s1");
+    replicas.until_text("live 00:20");
+    save(&replicas, "screen-readers");
 }

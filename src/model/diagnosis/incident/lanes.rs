@@ -46,7 +46,8 @@ impl LaneOwner {
 }
 
 /// A state of a node (from `Primary` to `Down`), of the clients (from `Acknowledged` to `OneSided`), of backups and
-/// WAL (from `Backup` to `Missing`), of Patroni's leader key and etcd (from `Renewed` to `NoQuorum`), or of a sandbox's own lanes.
+/// WAL (from `Backup` to `Missing`), of Patroni's leader key and etcd (from `Renewed` to `NoQuorum`), or of a
+/// sandbox's own lanes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneState {
     /// It doesn't exist, or the lab is being reset.
