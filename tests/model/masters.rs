@@ -533,6 +533,10 @@ fn where_a_standby_can_take_over_the_clients_wait_for_it() {
     lab.state("a", NodeState::Exited(Some(137)));
     lab.wait_ms(3_000);
     assert_eq!(lab.model.first_group().writer.away, None);
+
+    // The other group still takes writes.
+    let screen = picture(&lab.model, &view(), (120, 30));
+    assert!(screen.contains("promote a1") && !screen.contains("Nobody"), "{screen}");
 }
 
 /// a is down, and its standby is promoted.

@@ -128,8 +128,8 @@ fn is_right(loss: &str, outcome: Outcome) -> bool {
         "nothing" => lost + own_lost == 0,
         "no synchronous commit" => lost == 0 && (own_lost == 0 || !outcome.is_synchronous),
         _ if loss.ends_with("of WAL") => is_close(0.0),
-        _ if loss.starts_with('~') => is_close(number_in(loss)) && own_lost == 0,
-        _ => is_close(number_in(loss)),
+        _ if loss.ends_with("or more") || loss.ends_with('+') => is_close(number_in(loss)),
+        _ => is_close(number_in(loss)) && own_lost == 0,
     }
 }
 
@@ -139,7 +139,7 @@ fn wrong_predictions_are_noticed() {
         ("nothing", 1, 0),
         ("~0 writes", 0, 1),
         ("~80 writes", 160, 0),
-        ("80+ writes", 10, 0),
+        ("~80 writes or more", 10, 0),
         ("no synchronous commit", 0, 1),
     ] {
         let outcome = Outcome {

@@ -194,8 +194,8 @@ fn predicted_loss(situation: &Situation, model: Model, view: &View) -> Option<Va
             Value::with_short_form(&long, &format!("lose ~{}", metrics::format_count(writes)), style)
         }
         LossEstimate::AtLeast(writes) => {
-            let short = format!("lose {}+", metrics::format_count(writes));
-            Value::with_short_form(&format!("{short} writes"), &short, style)
+            let long = format!("lose ~{} or more", metrics::plural(writes as usize, "write"));
+            Value::with_short_form(&long, &format!("lose ~{}+", metrics::format_count(writes)), style)
         }
         LossEstimate::Wal(bytes) => {
             let short = format!("lose {}", metrics::format_bytes(bytes));

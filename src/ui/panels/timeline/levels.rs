@@ -30,7 +30,11 @@ pub(super) fn find_levels(latencies: &[(usize, u64)]) -> Vec<Level> {
         let us = values[values.len() / 2];
 
         match levels.last_mut() {
-            Some(last) if is_close(last.us, us) => last.columns.end = columns.end,
+            Some(last) if is_close(last.us, us) && columns.start - last.columns.end < MIN_COLUMNS => {
+                last.columns.end = columns.end;
+            }
+            // The value mustn't stand in an outage between the two.
+            Some(last) if is_close(last.us, us) => *last = Level { columns, us },
             _ => levels.push(Level { columns, us }),
         }
     }
@@ -47,6 +51,13 @@ mod tests {
             .flat_map(|(count, ms)| std::iter::repeat_n(ms * 1_000, *count));
         let latencies: Vec<(usize, u64)> = values.enumerate().collect();
         find_levels(&latencies).iter().map(|level| level.us / 1_000).collect()
+    }
+
+    #[test]
+    fn a_level_does_not_span_an_outage() {
+        let latencies: Vec<(usize, u64)> = (0..9).chain(30..39).map(|column| (column, 84_000)).collect();
+        let levels = find_levels(&latencies);
+        assert_eq!((levels.len(), &levels[0].columns), (1, &(30..39)));
     }
 
     #[test]

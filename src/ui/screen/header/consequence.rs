@@ -220,6 +220,9 @@ fn describe_way_out(model: Model) -> Option<String> {
         Some(Takeover::By { node, .. }) if model.takeover_risk().is_some() => {
             format!("A failover to {node} could lose synchronous writes.")
         }
+        Some(Takeover::By { node, .. }) if model.group_name.is_some() => {
+            format!("Its clients can't write. A failover would promote {node}.")
+        }
         Some(Takeover::By { node, .. }) => format!("Nobody can write. A failover would promote {node}."),
     })
 }

@@ -87,10 +87,10 @@ impl Clients {
         }
     }
 
-    /// `share` is None while the server answers no read.
+    /// `share` is None while no read returns from the server, which may also be because the readers wait for another.
     fn readers(share: Option<StaleShare>, theme: &Theme) -> Self {
         let state = match share {
-            None => "no answer",
+            None => "no reads",
             Some(StaleShare::None) => "fresh",
             Some(StaleShare::Few) => "a few stale",
             Some(StaleShare::Quarter) => "some stale",
