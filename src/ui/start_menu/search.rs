@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_scenario::course::BUILT_IN;
 
 use super::MenuEntry;
 
@@ -43,10 +44,12 @@ pub struct LessonText {
 
 impl LessonText {
     /// A match must not give away a cause or an answer. An exercise or a student's copy therefore contributes only the
-    /// texts up to its first question or task, and none of the commands that prepare the fault.
+    /// texts up to its first question or task, and none of the commands that prepare the fault. A built-in core lesson
+    /// teaches its subject even if it has a task, so only its hints and solutions are left out.
     pub fn of(script: &Script) -> Self {
         let is_task = |step: &Step| matches!(step.kind, StepKind::Task(_));
-        let has_secrets = script.is_student_copy || script.steps.iter().any(is_task);
+        let is_exercise = script.steps.iter().any(is_task) && !BUILT_IN.is_core_lesson(&script.name);
+        let has_secrets = script.is_student_copy || is_exercise;
 
         let mut text = Self::default();
         for step in &script.steps {
@@ -54,13 +57,14 @@ impl LessonText {
                 StepKind::Ask(_) if has_secrets => break,
                 StepKind::Ask(question) => {
                     text.add(&question.text);
+                    text.add(question.correct_choice());
                     text.add(&question.why);
                 }
-                StepKind::Task(markdown) => {
+                StepKind::Task(markdown) if has_secrets => {
                     text.add(markdown);
                     break;
                 }
-                StepKind::Say(markdown) | StepKind::Observe(markdown) => text.add(markdown),
+                StepKind::Say(markdown) | StepKind::Observe(markdown) | StepKind::Task(markdown) => text.add(markdown),
                 _ => {}
             }
         }
@@ -90,44 +94,76 @@ fn normalize(text: &str) -> String {
     normalized
 }
 
-/// How well an entry matches. The fields are compared in order, and more is better. The *label* is what the list
-/// shows: the number, title, summary and part.
+/// What the list shows of an entry: its number, title, summary and part.
+fn label_of(entry: &MenuEntry) -> String {
+    let MenuEntry {
+        title, summary, group, ..
+    } = entry;
+    normalize(&format!("{} {title} {summary} {group}", entry.number_label()))
+}
+
+/// A word of the query.
+struct Word<'a> {
+    /// It begins with a space, so that it only matches from the start of a word.
+    text: &'a str,
+    /// The fewer entries have it, the more it weighs.
+    weight: u32,
+}
+
+impl<'a> Word<'a> {
+    fn new(text: &'a str, entries: &[&MenuEntry]) -> Self {
+        let has_it = |entry: &&&MenuEntry| label_of(entry).contains(text) || entry.text.body.contains(text);
+        let share = entries.iter().filter(has_it).count().max(1) as f64 / entries.len() as f64;
+        let weight = (1.0 - 10.0 * share.log2()) as u32;
+        Self { text, weight }
+    }
+}
+
+/// How well an entry matches. The fields are compared in order, and more is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Relevance {
     /// Where the whole query was found, from the title down to the text.
     places: [bool; 6],
-    words_in_label: usize,
-    words_anywhere: usize,
+    /// The weights of the words that it has. Those in its label count one and a half times.
+    score: u32,
+    weight_in_label: u32,
+    has_all_words: bool,
     is_core: bool,
     /// Beyond that, the course's order decides, because an earlier lesson introduces a term.
     is_mentioned_again: bool,
 }
 
 impl Relevance {
-    fn of(entry: &MenuEntry, phrase: &str, words: &[&str]) -> Self {
+    fn of(entry: &MenuEntry, phrase: &str, words: &[Word]) -> Self {
         let LessonText { headings, body } = &entry.text;
         let title = normalize(&format!("{} {}", entry.number_label(), entry.title));
-        let summary = normalize(&entry.summary);
-        let label = format!("{title}{summary}{}", normalize(&entry.group));
+        let label = label_of(entry);
 
         let has_all_words = |text: &str| phrase.split_whitespace().all(|word| text.contains(&format!(" {word}")));
-        let count_words = |texts: &[&str]| {
-            let is_found = |word: &str| texts.iter().any(|text| text.contains(word));
-            words.iter().filter(|word| is_found(word)).count()
+        let points = |word: &Word| {
+            if label.contains(word.text) {
+                3 * word.weight
+            } else if body.contains(word.text) {
+                2 * word.weight
+            } else {
+                0
+            }
         };
+        let in_label = words.iter().filter(|word| label.contains(word.text));
         let mentions = body.matches(phrase).count();
 
         Self {
             places: [
                 title.contains(phrase),
                 has_all_words(&title),
-                summary.contains(phrase),
+                normalize(&entry.summary).contains(phrase),
                 headings.contains(phrase),
                 mentions > 0,
                 has_all_words(&label),
             ],
-            words_in_label: count_words(&[&label]),
-            words_anywhere: count_words(&[&label, body]),
+            score: words.iter().map(points).sum(),
+            weight_in_label: in_label.map(|word| word.weight).sum(),
+            has_all_words: words.iter().all(|word| points(word) > 0),
             is_core: entry.is_core,
             is_mentioned_again: mentions > 1,
         }
@@ -160,17 +196,17 @@ fn replace_synonyms(query: &str) -> Option<String> {
     (phrase != original).then_some(phrase)
 }
 
-/// The entries that have all the words, and those whose labels have the most: "disk full" must also find the drill
-/// about a disk that is "filling up".
+/// The entries that have all the words or come close to the best one, and those with the best labels: "disk full" must
+/// also find the drill about a disk that is "filling up".
 fn find_literally<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuEntry> {
     let phrase = normalize(query);
     // A name such as `primary_conninfo` is one word.
     let is_separator = |c: char| !c.is_alphanumeric() && !"_.".contains(c);
     let normalized: Vec<String> = query.split(is_separator).map(normalize).collect();
-    let words: Vec<&str> = normalized
+    let words: Vec<Word> = normalized
         .iter()
-        .filter_map(|word| word.strip_prefix(' '))
-        .map(singular)
+        .filter(|word| !word.is_empty())
+        .map(|word| Word::new(singular(word), &entries))
         .collect();
     if words.is_empty() {
         return entries;
@@ -180,15 +216,16 @@ fn find_literally<'a>(entries: Vec<&'a MenuEntry>, query: &str) -> Vec<&'a MenuE
         .into_iter()
         .map(|entry| (Relevance::of(entry, &phrase, &words), entry))
         .collect();
-    let most = ranked.iter().map(|(found, _)| found.words_in_label).fold(1, usize::max);
-    ranked.retain(|(found, _)| found.words_anywhere == words.len() || found.words_in_label == most);
+    let best = ranked.iter().map(|(found, _)| found.score).fold(1, u32::max);
+    let best_label = ranked.iter().map(|(found, _)| found.weight_in_label).fold(1, u32::max);
+    ranked.retain(|(found, _)| found.has_all_words || found.score * 2 >= best || found.weight_in_label == best_label);
     ranked.sort_by_key(|(found, _)| Reverse(*found));
     ranked.into_iter().map(|(_, entry)| entry).collect()
 }
 
 fn singular(word: &str) -> &str {
     match word.strip_suffix('s') {
-        Some(stem) if stem.len() >= 3 => stem,
+        Some(stem) if stem.trim_start().len() >= 3 => stem,
         _ => word,
     }
 }

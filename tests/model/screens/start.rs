@@ -1,10 +1,13 @@
 //! The start screen's pages and keys, with the built-in lessons.
 
+use std::collections::BTreeSet;
+
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use replab_model::cluster::journal::Tone;
+use replab_model::lessons::script::StepKind;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Key, KeyInput};
@@ -207,6 +210,48 @@ fn search_finds_the_lesson_for_a_pasted_error() {
     ] {
         let line = format!("2026-01-02 03:04:05.678 UTC [42] ERROR:  {message}");
         assert_eq!(search(&menu, &line).first(), Some(&first), "{message}");
+    }
+}
+
+#[test]
+fn every_setting_and_function_in_a_core_lesson_finds_it() {
+    let menu = menu();
+    for lesson in BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core) {
+        let mut texts = String::new();
+        for step in replab_scenario::load(&lesson.source).unwrap().script.steps {
+            match step.kind {
+                StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => texts += &text,
+                StepKind::Ask(question) => texts += &format!("{} {}", question.text, question.why),
+                _ => {}
+            }
+            texts.push(' ');
+        }
+
+        let words = texts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let names: BTreeSet<&str> = words.filter(|word| word.trim_matches('_').contains('_')).collect();
+        for name in names {
+            assert!(
+                search(&menu, name).contains(&lesson.number),
+                "{name} in {}",
+                lesson.name
+            );
+        }
+    }
+}
+
+#[test]
+fn search_matches_from_the_start_of_words_and_prefers_rare_ones() {
+    let menu = menu();
+    assert!(search(&menu, "hange").is_empty());
+    for (query, first) in [
+        ("wal_log_hints", 22),
+        ("pg_basebackup hangs", 2),
+        (
+            r#"pg_rewind: error: target server needs to use either data checksums or "wal_log_hints = on""#,
+            22,
+        ),
+    ] {
+        assert_eq!(search(&menu, query).first(), Some(&first), "{query}");
     }
 }
 
