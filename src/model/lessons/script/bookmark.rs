@@ -27,7 +27,7 @@ pub struct Bookmark {
 pub struct SavedResult {
     /// The index of the step.
     pub step: usize,
-    /// The name of the step, which shows whether an edited lesson still has it at that index.
+    /// The name of the step, by which it is found in an edited lesson.
     pub name: String,
     pub record: StepRecord,
 }
@@ -91,26 +91,33 @@ impl Script {
         by_name.or(by_number).map_or(0, |(_, (at, _))| at)
     }
 
+    /// The step that a saved result belongs to. If an edit has moved it, it must be the only one with that name.
+    fn step_of_result(&self, saved: &SavedResult) -> Option<usize> {
+        let has_name = |at: &usize| self.steps[*at].name == saved.name;
+        let named: Vec<usize> = (0..self.steps.len()).filter(has_name).collect();
+        match named[..] {
+            [only] => Some(only),
+            _ => named.contains(&saved.step).then_some(saved.step),
+        }
+    }
+
     /// Takes over the results of an earlier lab.
     pub(crate) fn restore_results(&mut self, bookmark: &Bookmark) {
         self.learner.first_lab = Some(bookmark.first_lab.clone());
         self.learner.has_worked_on_task |= bookmark.has_worked_on_task;
         for saved in &bookmark.results {
-            let is_same_step = self.steps.get(saved.step).is_some_and(|step| step.name == saved.name);
-            if !is_same_step {
+            let Some(step) = self.step_of_result(saved) else {
                 continue;
-            }
+            };
 
-            self.learner.steps.insert(saved.step, saved.record);
+            self.learner.steps.insert(step, saved.record);
             self.hints_taken = self.hints_taken.saturating_add(saved.record.hints);
 
-            let choice_count = self
-                .question_at_step(saved.step)
-                .map_or(0, |question| question.choices.len());
+            let choice_count = self.question_at_step(step).map_or(0, |question| question.choices.len());
             if let Some(choice) = saved.record.first_answer
                 && choice < choice_count
             {
-                self.answers.insert(saved.step, choice);
+                self.answers.insert(step, choice);
             }
         }
     }
