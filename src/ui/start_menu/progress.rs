@@ -94,16 +94,22 @@ impl StageProgress<'_> {
     /// The parts that the stage leads through, with a tick for each that is done. Empty if they need too many lines.
     fn subjects(&self, next: Option<&MenuEntry>, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let mut lines: Vec<Line> = Vec::new();
-        for part in self.lessons.chunk_by(|a, b| a.group == b.group) {
-            let (mark, style) = if next.is_some_and(|next| part.contains(&next)) {
+        for (at, first) in self.lessons.iter().enumerate() {
+            // A stage may return to a part.
+            if self.lessons[..at].iter().any(|earlier| earlier.group == first.group) {
+                continue;
+            }
+
+            let mut part = self.lessons.iter().filter(|lesson| lesson.group == first.group);
+            let (mark, style) = if next.is_some_and(|next| next.group == first.group && self.lessons.contains(&next)) {
                 ("→", theme.key)
-            } else if part.iter().all(|lesson| lesson.is_played()) {
+            } else if part.all(|lesson| lesson.is_played()) {
                 ("✔", theme.good)
             } else {
                 ("·", theme.dim)
             };
 
-            let subject = span!(style; "  {mark} {}", part[0].group);
+            let subject = span!(style; "  {mark} {}", first.group);
             match lines.last_mut() {
                 Some(line) if line.width() + subject.width() <= width => line.push_span(subject),
                 _ => lines.push(subject.into()),
