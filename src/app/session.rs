@@ -554,7 +554,7 @@ impl LabSession {
             }
             SocketAction::Status => {
                 // During a task it counts as a hint. Otherwise it leaves no trace, so that a script may poll.
-                if self.lab.shared.lesson().is_some_and(Script::hides_causes) {
+                if self.lab.shared.disclosure().hides_causes {
                     _ = self.submit(WhyCommand::Cluster.into(), CommandOrigin::User);
                 }
                 request.answer(Reply {

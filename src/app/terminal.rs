@@ -104,6 +104,7 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
         }
         if mode.class.is_none() {
             view.ending_stage = course.stage_ending_with(&script.name).map(|stage| stage.title.clone());
+            view.place_in_stage = course.place_in_stage(&script.name);
         }
     } else if !lab.shared.read_only {
         let has_readers = lab.first_group().readers.first.is_some();

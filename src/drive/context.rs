@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use futures_util::future::join_all;
+use replab_model::cluster::command::ShellCommand;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
@@ -272,6 +273,9 @@ pub enum Failure {
     /// A node was to become a standby, and won't stream until somebody repairs it or its upstream.
     #[error("{0}")]
     BrokenStandby(String),
+    /// A program has failed for this reason, after it has printed these last lines.
+    #[error("{why}: {}", ShellCommand::summarize_output(printed))]
+    Program { why: String, printed: String },
     /// A call to a server failed.
     #[error(transparent)]
     Control(#[from] ControlError),
@@ -283,6 +287,10 @@ impl From<Failure> for ErrorReport {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Control(error) => error.into(),
+            Failure::Program { ref why, ref printed } => Self {
+                output: Some(format!("{why}: {printed}")),
+                ..failure.to_string().into()
+            },
             Failure::Lock(message) | Failure::BrokenStandby(message) | Failure::Other(message) => message.into(),
         }
     }

@@ -148,10 +148,7 @@ pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> Action
     if printed.is_empty() {
         return Err(Failure::Other(why));
     }
-    Err(Failure::Other(format!(
-        "{why}: {}",
-        ShellCommand::summarize_output(&printed)
-    )))
+    Err(Failure::Program { why, printed })
 }
 
 /// Runs a script of the lab's own on a node, and returns the end of its output. Unless its exit code is 0, it fails

@@ -166,7 +166,7 @@ impl Report {
 
 /// There are none before the lab has started, nor while a task hides the causes.
 fn nodes_with_findings(model: Model) -> Vec<NodeStatus> {
-    if model.shared.stage != LabStage::Live || model.shared.lesson().is_some_and(Script::hides_causes) {
+    if model.shared.stage != LabStage::Live || model.shared.disclosure().hides_causes {
         return Vec::new();
     }
 

@@ -178,6 +178,15 @@ impl Course {
         self.lessons.iter().find(|lesson| lesson.is_called(name))
     }
 
+    /// A lesson's number within its stage, from 1, and how many lessons that has. None if it is in no stage.
+    pub fn place_in_stage(&self, source: &str) -> Option<(usize, usize)> {
+        let lesson = self.lesson_of(source)?;
+        self.stages.iter().find_map(|stage| {
+            let index = self.lessons_in(stage).position(|other| other.name == lesson.name)?;
+            Some((index + 1, self.lessons_in(stage).count()))
+        })
+    }
+
     /// The stage whose last lesson is loaded from this source.
     pub fn stage_ending_with(&self, source: &str) -> Option<&Stage> {
         let is_last = |stage: &&Stage| {

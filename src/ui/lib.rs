@@ -147,7 +147,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
 
         summary::render(buf, screen.summary, &status.situation, status.subject, lab, view);
         suggestions::render(buf, screen.suggestion, model, view);
-        highlight::draw_highlights(buf, &marked, &view.theme);
+        highlight::draw_highlights(buf, &marked, &screen, &view.theme);
         if model.shared.engine_down.is_some() {
             buf.set_style(screen.body, view.theme.base);
             plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));

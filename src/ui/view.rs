@@ -133,7 +133,7 @@ impl Panel {
             return None;
         };
         Some(match part {
-            ScreenPart::Cluster | ScreenPart::Wal => Self::Cluster,
+            ScreenPart::Cluster | ScreenPart::Wal | ScreenPart::OwnRow => Self::Cluster,
             ScreenPart::Replication => Self::Replication,
             ScreenPart::Patroni => Self::Patroni,
             ScreenPart::Waiting => Self::Commits,
@@ -291,6 +291,8 @@ pub struct View {
     pub next_lesson: NextLesson,
     /// The title of the course's stage that ends with this lesson.
     pub ending_stage: Option<String>,
+    /// The lesson's number within its stage, from 1, and how many lessons that has.
+    pub place_in_stage: Option<(usize, usize)>,
     pub saved_progress: SavedProgress,
     /// Which attempt counts, in a sentence; None unless the lesson is handed in.
     pub attempt_rule: Option<String>,
@@ -416,7 +418,7 @@ impl View {
 
     /// Whether a task hides everything but its text and the shells. A page shows no shell, so it has the panels.
     pub(super) fn hides_panels(&self, model: Model) -> bool {
-        self.has_lesson(model) && model.shared.script.as_ref().is_some_and(Script::hides_panels)
+        self.has_lesson(model) && model.shared.disclosure().hides_panels
     }
 
     /// Whether a maximised panel covers the lesson's text.

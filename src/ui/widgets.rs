@@ -152,16 +152,6 @@ pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_
     }
 }
 
-/// The frame of a node. The selected one is heavy, so that it needs no colour.
-pub(super) fn border_block(selected: bool, theme: &Theme) -> Block<'static> {
-    let (kind, style) = if selected {
-        (BorderType::Thick, theme.strong)
-    } else {
-        (BorderType::Rounded, theme.border)
-    };
-    Block::bordered().border_type(kind).border_style(style)
-}
-
 /// The frame of a panel. The focused one's title has a mark and is in reverse, so that it needs no colour.
 pub(super) fn panel_block<'a>(title: impl Into<Line<'a>>, focused: bool, theme: &Theme) -> Block<'a> {
     let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];

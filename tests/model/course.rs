@@ -363,7 +363,7 @@ fn a_subscription_by_hand_is_drawn_with_its_state() {
     assert!(working.contains("▶ streaming"), "{working}");
     let failing = drawn_at(r#"shell b psql -Atc "SELECT apply_error_count"#);
     assert!(
-        failing.contains("✖ can't apply") && failing.contains("b can't apply what a wrote"),
+        failing.contains("✖ can't apply") && failing.contains("missing replicated column"),
         "{failing}"
     );
     let dropped = drawn_at("sql b INSERT");

@@ -112,8 +112,7 @@ fn students_copy_keeps_the_variants_without_their_solutions() {
 fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
     let mut lab = Lab::live(STEPS, true);
     lab.wait(2_000);
-    let shows_panels =
-        |lab: &Lab| [(80, 24), (160, 45)].map(|size| picture(&lab.model, &view(), size).contains("Cluster"));
+    let shows_panels = |lab: &Lab| [(80, 24), (160, 45)].map(|size| picture(&lab.model, &view(), size).contains(" p "));
     assert!(lab.model.shared.script.as_ref().unwrap().has_open_task());
     assert_eq!(shows_panels(&lab), [false, false]);
 

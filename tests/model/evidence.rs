@@ -93,7 +93,7 @@ fn check_screens(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
                 faults.push(format!("{label}: {omissions:?}, {missing:?}\n{screen}"));
             }
 
-            if !script.hides_panels() && !script.steps[*at].is_recipe() {
+            if !script.disclosure().hides_panels && !script.steps[*at].is_recipe() {
                 dividers.insert(screen.lines().position(|line| line.contains("─ text ")));
             }
         }

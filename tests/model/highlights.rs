@@ -2,7 +2,7 @@
 
 use insta::assert_snapshot;
 use replab_model::Lab;
-use replab_model::cluster::journal::{Actor, EntryKind, Journal, Tone};
+use replab_model::cluster::journal::{Actor, EntryKind, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::rules::Rules;
@@ -31,42 +31,24 @@ fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
     model
 }
 
-/// Nodes and the panels that are there anyway: the marked picture has each letter and digit of the one without marks.
+/// A highlighted server is marked, and shows its position and its timeline, however few lines its row has.
 #[test]
-fn highlight_hides_nothing() {
-    let clusters = vec![
+fn a_highlighted_server_shows_its_position() {
+    for model in [
         models::frozen(),
         models::links(),
         models::promoted(),
-        models::busy(),
         models::live(6, ""),
-    ];
-    for mut model in clusters {
-        // A message may lie elsewhere where something is marked.
-        model.shared.journal = Journal::default();
-        for spots in [&["s1"][..], &["p", "s2"], &["cluster"], &["replication"]] {
-            // On the smallest screen a highlighted panel takes the place of the cluster's drawing.
-            for size in SIZES.into_iter().filter(|size| spots != ["replication"] || size.0 > 60) {
-                let [plain, marked] =
-                    [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
-
-                // A highlighted panel has no tabs, and its legend moves to where they were.
-                let is_frame = |line: &str| {
-                    spots == ["replication"]
-                        && (line.contains("[Replication]") || line.contains(['╭', '╰']) && !line.contains('│'))
-                };
-                let mut rows = plain.lines().zip(marked.lines()).filter(|(old, _)| !is_frame(old));
-                let lost = rows.any(|(old, new)| {
-                    old.chars()
-                        .zip(new.chars())
-                        .any(|(old, new)| old.is_alphanumeric() && old != new)
-                });
-
-                // Of a table that continues, the marked node's row comes first.
-                let lost = lost && !plain.contains("▼ ");
-                assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
-                let signs = ['║', '▶', '◀'];
-                assert!(marked.matches(signs).count() > plain.matches(signs).count(), "{marked}");
+    ] {
+        for spots in [&["s1"][..], &["s1", "waiting"]] {
+            for size in [(80, 24), (101, 37), (120, 30), (160, 45)] {
+                let drawn = picture(&reads(model.clone(), "Look.", spots), &view(), size);
+                let from_s1 = drawn
+                    .lines()
+                    .skip_while(|line| !["◇ s1", "◆ s1", "❄ s1"].iter().any(|it| line.contains(it)));
+                let row = from_s1.take(3).collect::<Vec<_>>().join("\n");
+                let is_marked = row.contains("here") || row.contains("▶◇") || row.contains("▶❄") || row.contains("▶◆");
+                assert!(is_marked && row.contains(" tl ") && row.contains(" 0/"), "{drawn}");
             }
         }
     }
@@ -89,7 +71,7 @@ fn a_long_refusal_covers_no_marked_part() {
         log(&mut model, 192.0, Actor::User, Tone::Bad, &why, &[]);
         let drawn = picture(&model, &view(), (80, 24));
         assert!(drawn.contains("was refused"), "{drawn}");
-        assert_eq!(!drawn.contains("▸Cluster "), covered, "{drawn}");
+        assert_eq!(!drawn.contains("◆ p primary"), covered, "{drawn}");
     }
 }
 
@@ -103,7 +85,9 @@ fn news_is_not_repeated_below_the_state_line() {
         drawn.lines().nth(2).unwrap().trim() == "any words"
     };
 
-    assert!(is_shown(EntryKind::ClientLimit));
+    assert!(is_shown(EntryKind::Overloaded));
+    // The lesson explains what it intends, and its own panel has its verdicts.
+    assert!(!is_shown(EntryKind::StrandedRows) && !is_shown(EntryKind::Lesson));
     assert!(!is_shown(EntryKind::LinkState("s1".parse().unwrap())));
     assert!(!is_shown(EntryKind::BlockedCommits(8)));
 }
@@ -113,11 +97,11 @@ fn news_is_not_repeated_below_the_state_line() {
 fn long_table_starts_with_highlighted_rows() {
     let rows = |words: &str, at: &[&str]| {
         let long = format!("{words}{}", "\n\nAnd so on.".repeat(4));
-        let drawn = picture(&reads(models::live(12, ""), &long, at), &view(), (80, 24));
+        let at = [at, &["replication"]].concat();
+        let drawn = picture(&reads(models::live(12, ""), &long, &at), &view(), (80, 24));
         let right: String = drawn
             .lines()
-            .skip(3)
-            .filter_map(|line| line.split_once("││"))
+            .filter_map(|line| line.split_once('║'))
             .map(|(_, row)| row)
             .collect();
         assert!(right.contains("▼ ") && right.contains(" more"), "{drawn}");
@@ -299,6 +283,7 @@ fn lesson_shows_one_panel() {
         "Writes ·",
         "Commit latency",
         "Slots and disk",
+        "╭ Timeline",
     ];
     for size in SIZES {
         let mut model = reads(models::frozen(), "One.", &["slots"]);
@@ -315,7 +300,7 @@ fn lesson_shows_one_panel() {
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
             let mut shown: Vec<_> = titles.into_iter().filter(|title| drawn.contains(title)).collect();
-            assert_eq!(shown.len() > 1, size.1 >= 35, "{drawn}");
+            assert_eq!(shown.len() > 1, size.1 >= 45, "{drawn}");
             shown.sort_by_key(|title| drawn.find(title));
             shown.truncate(1);
             shown
@@ -328,9 +313,9 @@ fn lesson_shows_one_panel() {
     }
 }
 
-/// Focus is a title in reverse, selection a heavy box, and "look here" a double frame.
+/// The selection is a mark and a name in reverse, and "look here" a double frame.
 #[test]
-fn focus_selection_and_highlight_differ_without_colour() {
+fn selection_and_highlight_differ_without_colour() {
     use replab_ui::{ColourMode, Shade, render_to_buffer};
     let view = View {
         size: (120, 35),
@@ -338,7 +323,11 @@ fn focus_selection_and_highlight_differ_without_colour() {
     };
     let buf = render_to_buffer(&reads(models::frozen(), "Look.", &["waiting"]), &view);
     let count = |symbol: &str| buf.content.iter().filter(|cell| cell.symbol() == symbol).count();
-    assert_eq!((count("┛"), count("╝")), (1, 1));
-    assert_eq!((buf[(0, 3)].symbol(), buf[(1, 3)].symbol()), ("╭", "▸"));
-    assert!(buf[(2, 3)].modifier.contains(ratatui::style::Modifier::REVERSED));
+    assert_eq!((count("▸"), count("╝")), (1, 1));
+    let mark = buf.content.iter().position(|cell| cell.symbol() == "▸").unwrap();
+    assert!(
+        buf.content[mark + 1]
+            .modifier
+            .contains(ratatui::style::Modifier::REVERSED)
+    );
 }

@@ -3,7 +3,6 @@
 
 use insta::assert_snapshot;
 use replab_model::Lab;
-use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
@@ -192,42 +191,6 @@ fn a_small_screen_has_the_drawing() {
         let drawn = reads(model, "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.");
         assert!(drawn.contains('╭') && !drawn.contains(" lines more"), "{drawn}");
         assert_snapshot!(format!("drawn_{name}_80x24"), drawn);
-    }
-}
-
-/// Where two boxes share a border, the word for a cut is next to the position and doesn't replace it.
-#[test]
-fn a_cut_leaves_the_position_on_the_screen() {
-    let mut model = crate::support::models::live(2, "");
-    for link in ["p s1", "p s2"] {
-        let pairs = link
-            .parse::<LinkSelector>()
-            .unwrap()
-            .directed_pairs(model.groups[0].node_names());
-        model.shared.links.inject(pairs, LinkFaultKind::Cut);
-    }
-
-    let drawn = (20..26).map(|height| {
-        let steps = vec![Step::new("say", StepKind::Say("A line.".into()))];
-        let mut model = model.clone();
-        model.shared.script = Some(Script {
-            steps,
-            progress: StepProgress::Reading(model.shared.now),
-            ..Script::default()
-        });
-        picture(&model, &view(), (80, height))
-    });
-    let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();
-    assert!(!small.is_empty());
-
-    for drawn in small {
-        let s1 = drawn
-            .lines()
-            .skip_while(|line| !line.contains("◇ s1 standby"))
-            .nth(1)
-            .unwrap();
-        let (before, _) = s1.split_once(" cut").expect("a cut");
-        assert!(before.rsplit(['│', '┃']).next().unwrap().contains("0/"), "{drawn}");
     }
 }
 

@@ -112,6 +112,7 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
 #[test]
 fn starting_server_is_reported_as_starting() {
     let refused = |message: &str| ErrorReport {
+        output: None,
         kind: ErrorKind::Server("57P03".into()),
         message: format!("FATAL 57P03: {message}"),
     };

@@ -75,7 +75,7 @@ fn the_bars_show_the_lag_the_loss_and_the_fork() {
     ] {
         let stops = read_along(name);
         for size in [(80, 24), (101, 37)] {
-            let shows_mark = |lab: &Lab| script(lab).shows_wal() && picture(lab, &view(), size).contains(mark);
+            let shows_mark = |lab: &Lab| script(lab).is_about_bars() && picture(lab, &view(), size).contains(mark);
             assert!(stops.iter().any(|(_, lab)| shows_mark(lab)), "{name} at {size:?}");
         }
     }

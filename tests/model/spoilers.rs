@@ -27,7 +27,7 @@ fn words(text: &str) -> BTreeSet<String> {
 }
 
 /// Words of a right answer that mean something else on the screen.
-const HARMLESS: [(&str, &str, &str); 7] = [
+const HARMLESS: [(&str, &str, &str); 9] = [
     ("03-read-replicas", "clients", "how many there are"),
     (
         "11-any-tolerates-a-slow-node",
@@ -36,7 +36,9 @@ const HARMLESS: [(&str, &str, &str); 7] = [
     ),
     ("18-a-report-freezes-writes", "commits", "the title of a panel"),
     ("32-chatty-protocols", "insert", "a row of the comparison"),
+    ("34-what-a-quiet-primary-hides", "time", "a column of a panel"),
     ("61-the-restore-lacks-rows", "archived", "a lane of the timeline"),
+    ("67-synchronous-modes", "writes", "a tab"),
     (
         "71-an-order-of-checks",
         "password",

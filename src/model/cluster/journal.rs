@@ -61,6 +61,9 @@ pub struct JournalEntry {
     pub tone: Tone,
     /// What happened, in words. It is only shown.
     pub text: String,
+    /// Of a finding: the part of `text` that follows its summary.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub explanation: String,
     /// The sentences of `text` that a lesson may hide.
     pub spoilers: Vec<(Spoiler, String)>,
     /// The exact SQL, file lines or engine calls behind it.
@@ -77,6 +80,7 @@ impl JournalEntry {
             kind,
             tone,
             text,
+            explanation: String::new(),
             spoilers,
             steps: Vec::new(),
         }
@@ -131,6 +135,7 @@ impl Journal {
         };
         for entry in self.entries.iter_mut().filter(has_secret) {
             "(left out: this line may contain a password)".clone_into(&mut entry.text);
+            entry.explanation.clear();
             entry.kind = EntryKind::Redacted;
         }
     }

@@ -63,7 +63,7 @@ pub(super) fn protect_old_primary(model: Model, old: &NodeName, switchover: Acti
 
 /// Warns of the findings that may delay a switchover to `candidate`, make it fail, or leave the archive incomplete.
 pub(super) fn warn_before_switchover(model: &mut ModelMut, candidate: &NodeName) {
-    if model.shared.hides_causes() {
+    if model.shared.disclosure().hides_causes {
         return;
     }
 

@@ -133,11 +133,11 @@ impl<'a> Model<'a> {
         }
 
         let mut findings = self.findings();
-        if self.shared.hides_causes() {
+        if self.shared.disclosure().hides_causes {
             findings.retain(Finding::is_problem);
         }
         // Without the badges of the faults, their symptoms need badges.
-        if !self.shared.hides_faults() {
+        if !self.shared.disclosure().hides_faults {
             findings.retain(|finding| self.needs_badge(finding));
         }
         // Both primaries have this finding.

@@ -2,10 +2,11 @@
 //! What happens at one moment, such as an exit, a promotion or a lost connection, is an event that its subject logs.
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::journal::{EntryKind, Tone};
+use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{OngoingSymptom, Symptom};
+use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding, Subject};
 use crate::{Model, ModelMut, Node, Stamp};
 
@@ -18,9 +19,6 @@ const LOG_DELAY_MS: u64 = 300;
 /// Of causes that alternate, each is reported at most once in this time.
 const REPEAT_MS: u64 = 30_000;
 
-/// An entry about a symptom.
-type Entry = (Symptom, Tone, String);
-
 /// Updates each node's ongoing symptoms, and reports what has changed.
 pub fn report_findings(model: &mut ModelMut) {
     if model.shared.is_resetting() {
@@ -32,14 +30,14 @@ pub fn report_findings(model: &mut ModelMut) {
         let (ongoing, entries) = follow_node(view, &view.group.nodes[index]);
 
         model.nodes[index].symptoms = ongoing;
-        for (symptom, tone, text) in entries {
-            model.log(EntryKind::Finding(model.nodes[index].name.clone(), symptom), tone, text);
+        for entry in entries {
+            model.add_entry(entry);
         }
     }
 }
 
 /// A node's ongoing symptoms as they are now, and the entries that are due.
-fn follow_node<'a>(model: Model<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Vec<Entry>) {
+fn follow_node<'a>(model: Model<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Vec<JournalEntry>) {
     let now = model.shared.now;
     let findings = model.current_symptoms(node);
     let mut earlier = node.symptoms.clone();
@@ -48,9 +46,9 @@ fn follow_node<'a>(model: Model<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Ve
 
     for finding in &findings {
         let mut record = take_record(&mut earlier, finding, now);
-        if let Some(text) = describe_new_cause(model, finding, &mut record) {
+        if let Some(entry) = entry_for_new_cause(model, finding, &mut record) {
             record.end_text = finding.describe_end();
-            entries.push((finding.symptom, tone_of(finding.symptom), text));
+            entries.push(entry);
         }
         ongoing.push(record);
     }
@@ -59,7 +57,8 @@ fn follow_node<'a>(model: Model<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Ve
         if now.ms_since(record.last_seen) < OVER_MS {
             ongoing.push(record);
         } else if works_again(node, &record, &findings) {
-            entries.extend(record.end_text.map(|text| (record.symptom, Tone::Good, text)));
+            let kind = EntryKind::Finding(node.name.clone(), record.symptom);
+            entries.extend(record.end_text.map(|text| JournalEntry::new(kind, Tone::Good, text)));
         }
     }
     (ongoing, entries)
@@ -112,8 +111,8 @@ fn tone_of(symptom: Symptom) -> Tone {
     }
 }
 
-/// The journal's sentence about a finding, if it is due. `record` remembers it.
-fn describe_new_cause(model: Model, finding: &Finding, record: &mut OngoingSymptom) -> Option<String> {
+/// The journal's entry about a finding, if it is due. `record` remembers it.
+fn entry_for_new_cause(model: Model, finding: &Finding, record: &mut OngoingSymptom) -> Option<JournalEntry> {
     let now = model.shared.now;
     let error = if let Cause::Logged(error) = finding.cause {
         Some(error)
@@ -136,7 +135,7 @@ fn describe_new_cause(model: Model, finding: &Finding, record: &mut OngoingSympt
     let fault_ended_at = if is_expected { None } else { record.expected_at };
     let was_expected = fault_ended_at.is_some_and(|at| read_at.ms_since(at) < LOG_DELAY_MS);
     let has_lasted = now.ms_since(fault_ended_at.unwrap_or(record.since)) >= LASTING_MS.max(model.grace_ms(finding));
-    if was_expected || !has_lasted || model.shared.hides_causes() || model.replab_recently_stalled() {
+    if was_expected || !has_lasted || model.shared.disclosure().hides_causes || model.replab_recently_stalled() {
         return None;
     }
 
@@ -155,7 +154,15 @@ fn describe_new_cause(model: Model, finding: &Finding, record: &mut OngoingSympt
 
     record.reported.retain(|(_, at)| now.ms_since(*at) < REPEAT_MS);
     record.reported.push((identity, now));
-    Some(describe(model, finding))
+
+    let diagnosis = model.diagnose(finding);
+    let explanation = explain(finding, &diagnosis);
+    let kind = EntryKind::Finding(finding.node.name.clone(), finding.symptom);
+    let text = format!("{}. {explanation}", diagnosis.summary);
+    Some(JournalEntry {
+        explanation,
+        ..JournalEntry::new(kind, tone_of(finding.symptom), text)
+    })
 }
 
 /// Whether the journal has logged the event with which a finding began, and that says all there is to say.
@@ -224,23 +231,21 @@ fn without_numbers(error: &str) -> String {
     error.replace(|c: char| c.is_ascii_hexdigit() && !c.is_lowercase(), "")
 }
 
-fn describe(model: Model, finding: &Finding) -> String {
+fn explain(finding: &Finding, diagnosis: &Diagnosis) -> String {
     let name = &finding.node.name;
-    let diagnosis = model.diagnose(finding);
-    let summary = &diagnosis.summary;
     let explanation = &diagnosis.explanation;
     let quote = if let Cause::Logged(error) = finding.cause {
         error.quote()
     } else if let Cause::ClientError(why) = finding.cause {
         why.to_owned()
     } else {
-        return format!("{summary}. {}", explanation.trim_end_matches('.'));
+        return explanation.trim_end_matches('.').to_owned();
     };
 
     if diagnosis.cause == CauseName::OtherError {
-        format!("{summary}. PostgreSQL: \"{quote}\"")
+        format!("PostgreSQL: \"{quote}\"")
     } else {
-        format!("{summary}. {explanation} PostgreSQL: \"{quote}\". `why {name}` shows the next step")
+        format!("{explanation} PostgreSQL: \"{quote}\". `why {name}` shows the next step")
     }
 }
 

@@ -149,6 +149,7 @@ impl Situation {
             | Self::WentBack(_)
             | Self::LostWrites(..) => Severity::Suffering,
             Self::Stale(_) | Self::ClientsMoved(_) | Self::StaleReads(_) | Self::Fault(_) => Severity::AtRisk,
+            Self::FailedOver(failover, Loss::Counted(0)) if failover.earlier_loss.is_none() => Severity::Fine,
             Self::Resetting | Self::FailedOver(..) => Severity::Notice,
             Self::Ok => Severity::Fine,
         }
@@ -216,7 +217,7 @@ impl Model<'_> {
             return Some(Situation::WritesFail);
         }
         match self.server_ahead_of_restored_primary() {
-            Some(ahead) if !self.shared.hides_faults() => Some(Situation::WentBack(ahead.name.clone())),
+            Some(ahead) if !self.shared.disclosure().hides_faults => Some(Situation::WentBack(ahead.name.clone())),
             _ => self.recent_result().or_else(|| self.stale_reads()),
         }
     }
@@ -254,7 +255,7 @@ impl Model<'_> {
 
     /// The failover or the loss that no action has followed, unless a task hides what has happened.
     fn recent_result(self) -> Option<Situation> {
-        if self.shared.hides_faults() {
+        if self.shared.disclosure().hides_faults {
             return None;
         }
 
@@ -310,7 +311,9 @@ impl Model<'_> {
             let EntryKind::Command(command) = &entry.kind else {
                 return false;
             };
-            entry.actor != Actor::Lab && !command.facts().read_only
+            // A lesson pauses the clients so that it can count what a failover has lost.
+            let prepares_count = entry.actor == Actor::Script && command.is_for_clients();
+            entry.actor != Actor::Lab && !command.facts().read_only && !prepares_count
         };
         let entries = self.shared.journal.entries().rev();
         entries.take_while(|entry| entry.at > since).any(is_action)
@@ -322,7 +325,7 @@ impl Model<'_> {
         if self.shared.disk_low {
             troubles.extend(self.shared.disk_free.map(Trouble::LowDisk));
         }
-        if !self.shared.hides_faults() {
+        if !self.shared.disclosure().hides_faults {
             troubles.extend(self.lab_faults().into_iter().map(Trouble::Fault));
         }
         if let Some(patroni) = &self.patroni {
@@ -334,7 +337,7 @@ impl Model<'_> {
         }
 
         let mut badges = self.badges();
-        if self.shared.withholds_diagnosis() {
+        if self.shared.disclosure().hides_diagnosis {
             // A warning names a cause, or predicts what will happen.
             badges.retain(|badge| badge.level == Level::Problem);
         }

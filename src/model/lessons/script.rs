@@ -14,6 +14,7 @@ use crate::{NodeName, OpId, Stamp};
 
 mod bookmark;
 pub(crate) mod debrief;
+mod disclosure;
 mod drill;
 mod experiment;
 mod fault_test;
@@ -34,6 +35,7 @@ mod typed;
 
 pub use bookmark::{Bookmark, SavedResult};
 pub use debrief::{RepairCosts, ShortestRepair};
+pub use disclosure::Disclosure;
 pub use drill::Drill;
 pub use experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
 pub use fault_test::{FaultTest, FaultTestRun};
@@ -394,7 +396,7 @@ impl Script {
         };
 
         // A condition may name the fault that the learner is about to look for.
-        if !step.show.is_empty() || matches!(step.kind, StepKind::Task(_)) || self.hides_faults() {
+        if !step.show.is_empty() || matches!(step.kind, StepKind::Task(_)) || self.disclosure().hides_faults {
             return step.show.iter().collect();
         }
         let mut metrics: Vec<&Metric> = step.holds.iter().map(Condition::metric).collect();

@@ -125,6 +125,9 @@ impl Lab {
 
         if let Some(script) = script {
             script.transcript.clear();
+            script
+                .statements
+                .retain(|statement| !is_secret(statement.sql.text.as_str()));
             script.last_error.take_if(|text| is_secret(text));
             script.goal.feedback.take_if(|text| is_secret(text));
             script.goal.test.failure.take_if(|failure| is_secret(&failure.text));

@@ -1,6 +1,6 @@
 //! Completion of operations: updates the model and reports the result.
 
-use crate::cluster::command::{Command, CommandOrigin, ShellCommand};
+use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::failover::{poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
@@ -135,11 +135,11 @@ fn record_attempt(model: &mut ModelMut, id: OpId, op: &Op, has_failed: bool) {
 }
 
 /// Gives an error the better message that the model may have.
-fn explain_failure(model: Model, op: &Op, ErrorReport { kind, message }: ErrorReport) -> ErrorReport {
+fn explain_failure(model: Model, op: &Op, error: ErrorReport) -> ErrorReport {
     let handler = op.command.as_ref().map(|command| handler::handler_of(&model, command));
     let explained = handler.and_then(|handler| handler.explain_failure(model));
-    let message = explained.unwrap_or_else(|| with_logged_error(model, op, message));
-    ErrorReport { kind, message }
+    let message = explained.unwrap_or_else(|| with_logged_error(model, op, error.message));
+    ErrorReport { message, ..error }
 }
 
 /// A lesson may leave a standby broken on purpose, to prepare a task. The command still fails for `replab do`, and for
@@ -173,9 +173,7 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
     match (op.origin, &outcome.result, command.shell_line()) {
         (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
-        (CommandOrigin::Script, Err(why), Some(line)) => {
-            script.record_output(line, &ShellCommand::expand_summary(&why.to_string()));
-        }
+        (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, &why.printed_output()),
         _ => {}
     }
 }

@@ -31,15 +31,24 @@ pub enum ErrorKind {
 pub struct ErrorReport {
     pub kind: ErrorKind,
     pub message: String,
+    /// If a program has failed: the message with the program's output on separate lines, as it was printed.
+    pub output: Option<String>,
 }
 
 impl ErrorReport {
+    pub fn new(kind: ErrorKind, message: String) -> Self {
+        let output = None;
+        Self { kind, message, output }
+    }
+
+    /// What a failed program has printed. The released versions have only recorded the lines joined with slashes.
+    pub fn printed_output(&self) -> String {
+        self.output.clone().unwrap_or_else(|| self.message.replace(" / ", "\n"))
+    }
+
     /// The result of an action that was still running when the lab was reset.
     pub fn cancelled() -> Self {
-        Self {
-            kind: ErrorKind::Cancelled,
-            message: CANCELLED.to_owned(),
-        }
+        Self::new(ErrorKind::Cancelled, CANCELLED.to_owned())
     }
 
     pub fn sqlstate(&self) -> Option<&str> {
@@ -59,8 +68,7 @@ impl fmt::Display for ErrorReport {
 
 impl From<String> for ErrorReport {
     fn from(message: String) -> Self {
-        let kind = ErrorKind::Other;
-        Self { kind, message }
+        Self::new(ErrorKind::Other, message)
     }
 }
 
@@ -76,27 +84,29 @@ impl From<&str> for ErrorReport {
 #[serde(untagged)]
 enum Recorded {
     Message(String),
-    Report { kind: ErrorKind, message: String },
+    Report {
+        kind: ErrorKind,
+        message: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        output: Option<String>,
+    },
 }
 
 impl From<Recorded> for ErrorReport {
     fn from(recorded: Recorded) -> Self {
         match recorded {
-            Recorded::Report { kind, message } => Self { kind, message },
-            Recorded::Message(message) => Self {
-                kind: kind_of_released_message(&message),
-                message,
-            },
+            Recorded::Report { kind, message, output } => Self { kind, message, output },
+            Recorded::Message(message) => Self::new(kind_of_released_message(&message), message),
         }
     }
 }
 
 impl From<ErrorReport> for Recorded {
-    fn from(ErrorReport { kind, message }: ErrorReport) -> Self {
-        if kind == kind_of_released_message(&message) {
+    fn from(ErrorReport { kind, message, output }: ErrorReport) -> Self {
+        if kind == kind_of_released_message(&message) && output.is_none() {
             Self::Message(message)
         } else {
-            Self::Report { kind, message }
+            Self::Report { kind, message, output }
         }
     }
 }

@@ -82,7 +82,7 @@ impl From<ControlError> for ErrorReport {
             ControlError::Server(error) => ErrorKind::Server(error.code),
             ControlError::Malformed(_) => ErrorKind::Other,
         };
-        Self { kind, message }
+        Self::new(kind, message)
     }
 }
 

@@ -311,6 +311,8 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
             "  ",
             step
         ]
+    } else if script.follows_solved_task() {
+        line![span!(theme.good.bold(); "✔ task solved"), " ─ ", step]
     } else {
         step.into()
     }

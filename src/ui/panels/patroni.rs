@@ -8,7 +8,6 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::Model;
 use replab_model::cluster::patroni::{Member, Patroni, ServiceState};
-use replab_model::lessons::script::Script;
 
 use crate::text::prose;
 use crate::theme::Theme;
@@ -36,7 +35,7 @@ const LEASE_TEXT_WIDTH: usize = 29;
 pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
     let Some(patroni) = &model.patroni else { return 0 };
     let theme = &view.theme;
-    let hides_causes = model.shared.lesson().is_some_and(Script::hides_causes);
+    let hides_causes = model.shared.disclosure().hides_causes;
     let is_beside = inner.height + 2 < NEEDED_HEIGHT && inner.width >= SUMMARY_WIDTH + TABLE_WIDTH;
     let summary = Rect {
         width: if is_beside { SUMMARY_WIDTH - 1 } else { inner.width },

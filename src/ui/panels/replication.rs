@@ -228,7 +228,7 @@ fn describe_recovery_settings(node: &Node) -> Option<String> {
 
 /// The next step for a lost slot, as its finding has it. A lesson may be about to ask for that.
 fn advice_for_slot(model: Model, slot: &Slot) -> Option<String> {
-    if model.shared.withholds_diagnosis() {
+    if model.shared.disclosure().hides_diagnosis {
         return None;
     }
 

@@ -42,9 +42,14 @@ const MAX_NAME_WIDTH: usize = 14;
 
 /// The lines of the panel with its frame: the lanes, the brackets and the axis. With more lines, the lanes move apart.
 pub(crate) fn needed_height(model: Model) -> u16 {
+    height_of_lanes(model) + BRACKET_ROWS as u16
+}
+
+/// The same without the brackets.
+pub(crate) fn height_of_lanes(model: Model) -> u16 {
     let archive = if model.has_archive() { ARCHIVE_ROWS } else { 0 };
     let patroni = if model.patroni.is_some() { PATRONI_ROWS } else { 0 };
-    (model.nodes.len() + 1 + archive + patroni + BRACKET_ROWS + 1 + 2) as u16
+    (model.nodes.len() + 1 + archive + patroni + 1 + 2) as u16
 }
 
 /// Whether the panel shows the last seconds of the whole lab; else it shows an incident of one group.

@@ -8,7 +8,6 @@ use replab_model::Model;
 use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Script, TranscriptEntry};
 
-use crate::panels::topology;
 use crate::text::{command_lines, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
@@ -50,7 +49,8 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
 fn ranked_lines(model: Model, width: usize, theme: &Theme) -> Vec<(Importance, Line<'static>)> {
     let highlights = model.shared.script.iter().flat_map(Script::highlights);
     let mut panels = highlights.filter_map(Panel::for_highlight);
-    let is_evidence = panels.all(|panel| panel == Panel::Cluster) && !topology::has_wal_bars(model);
+    let is_about_bars = model.shared.script.as_ref().is_some_and(Script::is_about_bars);
+    let is_evidence = panels.all(|panel| panel == Panel::Cluster) && !is_about_bars;
 
     let mut lines = Vec::new();
     for (age, entry) in entries(model).iter().rev().enumerate() {

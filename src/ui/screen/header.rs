@@ -6,7 +6,6 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::lessons::script::Script;
 use replab_model::{Lab, Model};
 
 use self::answer::Answer;
@@ -77,16 +76,13 @@ impl<'a> Status<'a> {
 
     /// Whether a lesson hides the situation. If it hides faults or warnings, the lab may only seem to be healthy.
     fn is_secret(&self, view: &View) -> bool {
-        let hides_faults = self.model.shared.script.as_ref().is_some_and(Script::hides_faults);
+        let hidden = self.model.shared.disclosure();
+        let hides_warning = hidden.hides_diagnosis && !self.model.badges().is_empty();
         match self.situation {
             Situation::Stale(_) => false,
-            Situation::Ok if hides_faults || self.withholds_warning() => true,
+            Situation::Ok if hidden.hides_faults || hides_warning => true,
             _ => title::is_secret(self.model, view),
         }
-    }
-
-    fn withholds_warning(&self) -> bool {
-        self.model.shared.withholds_diagnosis() && !self.model.badges().is_empty()
     }
 
     /// Whether a panel on the screen ends with the consequence.

@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::Lab;
-use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
+use replab_model::lessons::script::{HighlightTarget, Script};
 
 use crate::panels::topology;
 use crate::screen::layout::ScreenLayout;
@@ -31,13 +31,7 @@ const DOUBLE: [(&str, &str); 8] = [
 pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> (Vec<Rect>, Vec<HighlightTarget>) {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
-    let has_wal_bars = topology::has_wal_bars(lab.first_group());
     let area = |target: &HighlightTarget| match target {
-        // The bars have no frame that could be marked.
-        HighlightTarget::Part(ScreenPart::Wal | ScreenPart::Cluster) if has_wal_bars => cluster.map(|_| Rect::ZERO),
-        HighlightTarget::Node(name) if has_wal_bars || lab.group_count() > 1 => {
-            Some(widgets::top_rows(topology::node_area(cluster?, lab, view, name)?, 1))
-        }
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
         HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
     };
@@ -53,26 +47,33 @@ pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
     (areas, unplaced)
 }
 
-pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
+pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], screen: &ScreenLayout, theme: &Theme) {
     let style = theme.highlight;
+    let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
+    let lesson = screen.pane(Panel::Lesson).map(|pane| pane.area).unwrap_or_default();
     for area in areas {
         let area = area.intersection(buf.area);
-        if area.is_empty() {
+        // The servers' rows have no common frame that could be marked.
+        if area.is_empty() || Some(area) == cluster {
             continue;
         }
 
-        // A node in the list has no frame.
+        // A server without a box has no frame.
         if area.height > 2 {
-            mark_frame(buf, area, style);
+            mark_frame(buf, area, lesson, style);
         } else {
             mark_row(buf, area, style);
         }
     }
 }
 
-fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
+/// The title of the `lesson`'s panel may cover the frame's lower line.
+fn mark_frame(buf: &mut Buffer, area: Rect, lesson: Rect, style: Style) {
     let inside = widgets::inside_border(area);
-    for at in area.positions().filter(|at| !inside.contains(*at)) {
+    for at in area
+        .positions()
+        .filter(|at| !inside.contains(*at) && !lesson.contains(*at))
+    {
         let cell = &mut buf[at];
         if let Some((_, line)) = DOUBLE.iter().find(|(lines, _)| lines.contains(cell.symbol())) {
             cell.set_symbol(line).set_style(style);

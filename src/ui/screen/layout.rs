@@ -97,6 +97,7 @@ pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout 
         view,
         status,
         summary: Rect::default(),
+        lesson_title_y: None,
         terminal_rows: body.height.saturating_sub(1),
     };
     allocator.lay_out_body(body);
@@ -143,6 +144,8 @@ struct PaneAllocator<'a> {
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
     summary: Rect,
+    /// The line on which the lesson's panel begins, if that is known before the panels above it are placed.
+    lesson_title_y: Option<u16>,
     terminal_rows: u16,
 }
 
@@ -215,9 +218,5 @@ impl PaneAllocator<'_> {
 
     fn is_placed(&self, panel: Panel) -> bool {
         self.panes.iter().any(|pane| pane.panel == panel)
-    }
-
-    fn has_groups(&self) -> bool {
-        !self.model.shared.group_names.is_empty()
     }
 }

@@ -9,7 +9,7 @@ use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
 use replab_model::commands::routing::group_named_by;
-use replab_model::lessons::script::{Bookmark, Script};
+use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_model::{Lab, LabStage, Model};
 
 use crate::input::keys::{Intent, Key, QuitMode};
@@ -269,10 +269,27 @@ fn is_asked_for(model: Model, command: &Command) -> bool {
     expected.is_some_and(|wanted| wanted.is_equivalent(command, model.node_names()))
 }
 
+fn verb(command: &Command) -> Option<String> {
+    command.to_string().split(' ').next().map(str::to_owned)
+}
+
+/// Whether the lab's solution of the open task has a command of this kind.
+fn has_verb_of_solution(model: Model, command: &Command) -> bool {
+    let Some(script) = model.shared.script.as_ref().filter(|script| script.has_open_task()) else {
+        return false;
+    };
+    let solution = script.steps[..script.at]
+        .iter()
+        .rev()
+        .take_while(|step| step.is_solution);
+    solution.flat_map(Step::commands).any(|own| verb(own) == verb(command))
+}
+
 fn describe_unasked(model: Model, command: &Command) -> String {
     let script = model.shared.script.as_ref();
     let reason = match script.and_then(Script::expected_command) {
         Some(wanted) if wanted.shell_script().is_none() => format!("The lesson asks for {wanted}, not for this."),
+        _ if script.is_some_and(Script::has_open_task) => "This changes the cluster.".to_owned(),
         _ => "The lesson didn't ask for this.".to_owned(),
     };
     if needs_confirmation(model, command) {
@@ -305,10 +322,11 @@ impl View {
         Ok(None)
     }
 
-    /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be
-    /// confirmed.
+    /// Submits the command of a key. In a lesson, one that changes something must fit the step, or be confirmed: the key
+    /// may be a letter of a shell command that is being typed without a shell.
     pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        if model.shared.script.is_none() || is_asked_for(model, &command) || command.facts().read_only {
+        let fits_step = is_asked_for(model, &command) || has_verb_of_solution(model, &command);
+        if model.shared.script.is_none() || fits_step || command.facts().read_only {
             return self.submit(model, command);
         }
 
@@ -324,9 +342,10 @@ impl View {
     pub(crate) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
         // The user may have to step through other values before the one that the lesson asks for, so the same verb is
         // enough.
-        let verb = |command: &Command| command.to_string().split(' ').next().map(str::to_owned);
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
-        let is_harmless = !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
+        let has_task = model.shared.script.as_ref().is_some_and(Script::has_open_task);
+        let is_harmless =
+            has_task || !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
 
         let request = Request::Command(command.clone());
         let submitted = if is_harmless {

@@ -8,7 +8,6 @@ use replab_model::commands::admit::check_admission;
 use replab_model::commands::routing::group_named_by;
 use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::diagnosis::status::NodeStatus;
-use replab_model::lessons::script::Script;
 use replab_model::{Lab, Model};
 
 use crate::input::keys::{Intent, Key};
@@ -57,7 +56,7 @@ impl WhyWindow {
 
     fn lines(&self, model: Model, view: &View, width: usize) -> Vec<Line<'static>> {
         let theme = &view.theme;
-        if hides_causes(model) {
+        if model.shared.disclosure().hides_causes {
             let text = "During a task the causes are hidden. Asking for them with Y counts as a hint.";
             return prose::wrap(text, theme.dim, width);
         }
@@ -89,7 +88,7 @@ impl WhyWindow {
 
     /// The first fix, or else the commands that inspect the first finding.
     fn first_commands(&self, model: Model, view: &View) -> Option<String> {
-        if hides_causes(model) {
+        if model.shared.disclosure().hides_causes {
             return None;
         }
 
@@ -125,7 +124,7 @@ impl Window for WhyWindow {
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let intent = match key {
-            Key::Char('Y') if hides_causes(model) => {
+            Key::Char('Y') if model.shared.disclosure().hides_causes => {
                 view.past.is_none().then(|| Intent::Command(self.asked.clone().into()))
             }
             Key::Enter | Key::Char('q' | 'Y') => return WindowOutcome::Close(None),
@@ -140,10 +139,6 @@ impl Window for WhyWindow {
         };
         WindowOutcome::Stay(intent)
     }
-}
-
-fn hides_causes(model: Model) -> bool {
-    model.shared.lesson().is_some_and(Script::hides_causes)
 }
 
 fn finding_lines(finding: &Diagnosis, (mark, style): (&str, Style), width: usize, theme: &Theme) -> Vec<Line<'static>> {

@@ -305,26 +305,18 @@ fn a_lessons_own_refusal_covers_nothing() {
         let now = model.shared.now.0 as f64 / 1e6;
         crate::support::models::log(&mut model, now, who, Tone::Bad, why, &[]);
         let drawn = picture(&model, &view(), (80, 24));
-        assert_eq!(!drawn.contains("▸Cluster "), covered, "{drawn}");
+        assert_eq!(!drawn.contains("◆ p primary"), covered, "{drawn}");
     }
 }
 
 /// At 80 columns, too: what the bars mean, how many faults there are, and that what is shown may be old.
 #[test]
 fn essentials_are_not_truncated_on_small_screens() {
-    let drawn = picture(&crate::support::models::lesson(), &view(), (80, 24));
-    assert!(drawn.contains("█ replayed ░ flushed"), "{drawn}");
     for model in [crate::support::models::loaded(), crate::support::models::frozen()] {
         let drawn = picture(&model, &super::at_panel(Panel::Replication), (80, 24));
         assert!(drawn.contains("█ replayed ░ flushed : written › sent"), "{drawn}");
     }
 
-    // On the border of a box what doesn't fit goes whole.
-    let mut model = crate::support::models::links();
-    model.shared.script = crate::support::models::lesson().shared.script.clone();
-    model.groups[0].nodes[0].sample.as_mut().unwrap().senders.clear();
-    let drawn = picture(&model, &view(), (80, 24));
-    assert!(drawn.contains("╰ cut↓ ─") && !drawn.contains("±…"), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_over(), &view(), (80, 24));
     assert!(
         drawn.contains("✔ Finished: 0 of 1 questions right.") && drawn.contains("X leaves"),

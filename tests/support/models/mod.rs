@@ -273,6 +273,7 @@ pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps
 pub fn log_kind(model: &mut Lab, when: f64, who: Actor, kind: EntryKind, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
     model.shared.journal.add(JournalEntry {
+        explanation: String::new(),
         spoilers: Vec::new(),
         at: at(when),
         actor: who,

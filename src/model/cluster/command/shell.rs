@@ -7,7 +7,6 @@ use crate::cluster::command::syntax::spellings;
 
 /// How many of the last lines of a script's output reach the journal.
 const JOURNAL_LINES: usize = 4;
-const LINE_SEPARATOR: &str = " / ";
 
 /// A command for a node's shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,12 +33,7 @@ impl ShellCommand {
     /// The last lines of an output, as one line for the journal.
     pub fn summarize_output(output: &str) -> String {
         let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(LINE_SEPARATOR)
-    }
-
-    /// Puts the lines of such a summary below each other again.
-    pub(crate) fn expand_summary(summary: &str) -> String {
-        summary.replace(LINE_SEPARATOR, "\n")
+        lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
     }
 }
 

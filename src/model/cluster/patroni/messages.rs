@@ -89,7 +89,7 @@ impl Member {
 }
 
 pub(super) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: Vec<String>) {
-    let is_hidden = model.shared.hides_causes() || !is_live(model.view());
+    let is_hidden = model.shared.disclosure().hides_causes || !is_live(model.view());
     for line in lines {
         let Some(member) = model.patroni.as_mut().and_then(|patroni| patroni.member_mut(name)) else {
             return;

@@ -105,7 +105,7 @@ pub(super) fn is_live(model: Model) -> bool {
 
 fn on_failure(model: &mut ModelMut, name: &NodeName, error: Vec<String>) {
     let mut text = format!("Patroni on {name} has exited with an error");
-    if !model.shared.hides_causes() {
+    if !model.shared.disclosure().hides_causes {
         text += &format!(": \"{}\"", error.join(" "));
     }
     // A command that starts the node fails with the same words.

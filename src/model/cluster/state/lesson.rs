@@ -3,7 +3,7 @@
 use crate::Shared;
 use crate::cluster::command::action::SqlRights;
 use crate::cluster::command::{Command, CommandOrigin};
-use crate::lessons::script::{Experiment, Script};
+use crate::lessons::script::{Disclosure, Experiment, Script};
 
 impl Shared {
     /// The rights of SQL from this origin.
@@ -26,6 +26,11 @@ impl Shared {
         self.script.as_mut().or(self.suspended_script.as_mut())
     }
 
+    /// Whether `write 1` marks its row. A lesson has to ask for that, because the queries could change what it measures.
+    pub(crate) fn marks_writes(&self) -> bool {
+        self.lesson().is_none_or(Script::highlights_own_row)
+    }
+
     /// Whether a task's test is restarting servers.
     pub(crate) fn is_restarting_for_test(&self) -> bool {
         let Some(lesson) = self.lesson() else { return false };
@@ -33,19 +38,17 @@ impl Shared {
         is_running && lesson.next_experiment().is_some_and(Experiment::is_restart)
     }
 
-    /// Whether the causes of problems would give the answer of a task away.
-    pub fn hides_causes(&self) -> bool {
-        self.lesson().is_some_and(Script::hides_causes)
-    }
-
-    /// Whether the lab's diagnosis could answer a task or a question of the lesson.
-    pub fn withholds_diagnosis(&self) -> bool {
-        self.hides_causes() || self.script.as_ref().is_some_and(Script::withholds_diagnosis)
-    }
-
-    /// Whether a fault would be the answer to the task on the screen.
-    pub(crate) fn hides_faults(&self) -> bool {
-        self.script.as_ref().is_some_and(Script::hides_faults)
+    /// What the lesson hides. If the learner has left it for the sandbox, that is only the causes of its task.
+    pub fn disclosure(&self) -> Disclosure {
+        if let Some(script) = &self.script {
+            return script.disclosure();
+        }
+        let hides_causes = self.lesson().is_some_and(|lesson| lesson.disclosure().hides_causes);
+        Disclosure {
+            hides_causes,
+            hides_diagnosis: hides_causes,
+            ..Disclosure::default()
+        }
     }
 
     /// Whether the SQL of the lesson's current step is meant to fail, or may.

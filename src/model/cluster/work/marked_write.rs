@@ -1,8 +1,8 @@
 //! The row that the user has written with `write 1`, and where a read would find it. The screen marks it on the bars.
 //!
 //! Every server is asked for the row again and again, because a position in the WAL doesn't show visibility: while a
-//! commit waits for a synchronous standby, the primary has the row in its WAL, and still hides it. A lesson's lab never
-//! marks a write, so that these queries can't change what the lesson measures.
+//! commit waits for a synchronous standby, the primary has the row in its WAL, and still hides it. A lesson only
+//! marks writes if one of its texts highlights `own-row`.
 
 use std::collections::BTreeMap;
 
@@ -91,7 +91,7 @@ impl Model<'_> {
     /// Whether the next single write can be marked. The previous one keeps its mark until its commit returns.
     pub(crate) fn can_mark_write(self) -> bool {
         let is_waiting = |marked: &MarkedWrite| marked.group == self.number && marked.is_pending(self);
-        self.shared.lesson().is_none() && !self.shared.marked_write.as_ref().is_some_and(is_waiting)
+        self.shared.marks_writes() && !self.shared.marked_write.as_ref().is_some_and(is_waiting)
     }
 }
 

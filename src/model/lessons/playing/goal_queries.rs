@@ -126,7 +126,7 @@ impl LessonRunner<'_> {
         }
 
         let mut nodes = script.shells_of_step(model);
-        if script.hides_panels() {
+        if script.disclosure().hides_panels {
             nodes = self.nodes().map(|node| node.name.clone()).collect();
         }
         nodes.retain(|name| self.nodes().any(|node| node.name == *name && node.is_responding()));

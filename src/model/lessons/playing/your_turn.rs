@@ -44,10 +44,13 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     runner.script_mut().last_error = wrong_node;
     runner.script_mut().goal.has_learner_input = true;
 
+    if runner.script().is_learners_turn() {
+        runner.script_mut().record_learners_sql(command, ops);
+    }
+
     if is_expected {
         runner.mark_action_start();
         runner.script_mut().goal.is_learners_attempt = true;
-        runner.script_mut().record_sql(command, ops);
         runner.script_mut().progress = StepProgress::Running {
             index: 0,
             ops: Some(ops.to_vec()),

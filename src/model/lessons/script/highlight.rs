@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, closest_spelling};
-use crate::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::lessons::script::{Script, Step, StepProgress};
 use crate::{NodeName, Stamp};
 
 /// A condition counts as ended only after this time: metrics flicker.
@@ -31,12 +31,14 @@ pub enum ScreenPart {
     Slots,
     Journal,
     Patroni,
-    /// The cluster, with each server's WAL as a bar.
+    /// The same as `Cluster`.
     Wal,
+    /// The cluster too. In a lesson that highlights it, `write 1` marks its row, as in a sandbox.
+    OwnRow,
 }
 
 /// The keyword of each part in lesson files.
-pub const SCREEN_PARTS: [(&str, ScreenPart); 17] = [
+pub const SCREEN_PARTS: [(&str, ScreenPart); 18] = [
     ("cluster", ScreenPart::Cluster),
     ("replication", ScreenPart::Replication),
     ("waiting", ScreenPart::Waiting),
@@ -54,9 +56,15 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 17] = [
     ("journal", ScreenPart::Journal),
     ("patroni", ScreenPart::Patroni),
     ("wal", ScreenPart::Wal),
+    ("own-row", ScreenPart::OwnRow),
 ];
 
 impl ScreenPart {
+    /// Whether it is the servers' rows.
+    pub fn is_cluster(self) -> bool {
+        matches!(self, Self::Cluster | Self::Wal | Self::OwnRow)
+    }
+
     /// Whether this part's keyword means the node in a lab that has a node of that name. That is so for all keywords
     /// that came later than the first ones, since older lessons may use them for nodes.
     pub fn yields_to_node(self) -> bool {
@@ -147,24 +155,16 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        if self.reread.is_some() || self.hides_highlights() {
+        if self.reread.is_some() || self.disclosure().hides_highlights {
             return &[];
         }
         self.displayed_text_step().map_or(&[], |step| &step.highlights)
     }
 
-    /// Whether a task is open and has shown no hint yet: a highlight would give away the cause of an incident.
-    fn hides_highlights(&self) -> bool {
-        let is_task = self
-            .current_step()
-            .is_some_and(|step| matches!(step.kind, StepKind::Task(_)));
-        (is_task || self.has_open_task()) && self.hints == 0
-    }
-
     /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from
     /// its first hint on.
     pub fn highlights_so_far(&self) -> impl Iterator<Item = &[HighlightTarget]> {
-        let hidden = if self.hides_highlights() {
+        let hidden = if self.disclosure().hides_highlights {
             self.latest_text_index()
         } else {
             None
@@ -177,10 +177,16 @@ impl Script {
             .filter(|all| !all.is_empty())
     }
 
-    /// Whether the cluster is drawn as bars of WAL. They stay until a text highlights something else.
-    pub fn shows_wal(&self) -> bool {
-        let latest = self.highlights_so_far().next().unwrap_or_default();
-        latest.contains(&HighlightTarget::Part(ScreenPart::Wal))
+    /// Whether the servers' bars are the subject. They stay so until a text highlights something else.
+    pub fn is_about_bars(&self) -> bool {
+        let mut latest = self.highlights_so_far().next().into_iter().flatten();
+        latest.any(|target| matches!(target, HighlightTarget::Part(part) if part.is_cluster()))
+    }
+
+    /// Whether any text is about the learner's own row.
+    pub(crate) fn highlights_own_row(&self) -> bool {
+        let mut all = self.steps.iter().flat_map(|step| &step.highlights);
+        all.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
     }
 
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.

@@ -103,14 +103,6 @@ impl Script {
         matches!(self.progress, StepProgress::Asking(_))
     }
 
-    /// Whether the lab keeps its diagnosis to itself until it is asked, because that could answer a task, or a question
-    /// that is open or still to come. The screen then only reports faults and symptoms.
-    pub fn withholds_diagnosis(&self) -> bool {
-        let mut remaining = self.steps.iter().skip(self.at);
-        let has_question = remaining.any(|step| step.revealed_question_index().is_some());
-        self.hides_causes() || (self.interactive && has_question)
-    }
-
     /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the
     /// text before.
     pub fn hidden_journal_entries(&self) -> HiddenEntries {

@@ -38,6 +38,15 @@ impl Script {
         });
     }
 
+    /// The same for the learner's SQL in a turn, of which only the last attempt stays.
+    pub(crate) fn record_learners_sql(&mut self, command: &Command, ops: &[OpId]) {
+        if command.sql().is_some() {
+            let step = self.at;
+            self.statements.retain(|statement| statement.step != step);
+            self.record_sql(command, ops);
+        }
+    }
+
     /// The statements that ran between the previous text and the one on the screen. A question shows none: they could
     /// answer it, so they come with the answer. A task shows none either: its preparation would give the cause away.
     pub fn statements_before_shown_text(&self) -> &[LessonStatement] {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::cluster::command::Command;
-use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
+use crate::lessons::script::{LEFT_TO_LEARNER, Script, Solver, Step, StepKind};
 
 impl Script {
     /// Why the learner may not run this command now: the task allows only the shell and SQL.
@@ -16,7 +16,7 @@ impl Script {
 
         // The result of any other command could show what the hidden panels do.
         let is_allowed = command.is_by_hand() || command.is_why();
-        (is_restricted && self.hides_panels() && !is_allowed)
+        (is_restricted && self.disclosure().hides_panels && !is_allowed)
             .then(|| "this task gives you only the shells; `why` opens the panels, and counts as a hint".to_owned())
     }
 
@@ -55,6 +55,17 @@ impl Script {
         }
     }
 
+    /// Whether the text on the screen is the first one after a task that the learner has solved.
+    pub fn follows_solved_task(&self) -> bool {
+        let earlier = &self.steps[..self.displayed_text_index().unwrap_or(0)];
+        let previous_text = earlier.iter().rposition(Step::is_text);
+        let Some(task) = previous_text.filter(|at| matches!(earlier[*at].kind, StepKind::Task(_))) else {
+            return false;
+        };
+        let record = self.learner.steps.get(&self.goal_step_of_task(task));
+        record.is_some_and(|record| record.solved_by == Some(Solver::Learner))
+    }
+
     /// Whether the current step has a hint that isn't shown yet.
     pub fn has_hints_left(&self) -> bool {
         self.current_step().is_some_and(|step| step.hints.len() > self.hints)
@@ -89,7 +100,7 @@ impl Script {
     }
 
     /// The task that is being prepared or solved, if it hides the journal.
-    fn task_that_hides_journal(&self) -> Option<usize> {
+    pub(super) fn task_that_hides_journal(&self) -> Option<usize> {
         if !self.interactive {
             return None;
         }
@@ -99,30 +110,6 @@ impl Script {
         let is_open = |task: &usize| (self.first_setup_step(*task)..=last_step(*task)).contains(&self.at);
         let mut hiding_tasks = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
         hiding_tasks.find(is_open)
-    }
-
-    /// Whether the screen shows only the lesson and the shells. Asking `why` ends that for the task.
-    pub fn hides_panels(&self) -> bool {
-        let Some(task) = self.task_that_hides_journal() else {
-            return false;
-        };
-        let record = self.learner.steps.get(&self.goal_step_of_task(task));
-        self.steps[task].hides_panels && !record.is_some_and(|record| record.asked_why)
-    }
-
-    /// Whether the lab is breaking the cluster for a task that hides how.
-    pub fn is_preparing_in_secret(&self) -> bool {
-        self.first_visible_journal_entry() == usize::MAX
-    }
-
-    /// Whether the header shows only symptoms, because a fault would be the answer to the task.
-    pub fn hides_faults(&self) -> bool {
-        self.first_visible_journal_entry() > 0 && self.hides_causes()
-    }
-
-    /// Whether the causes of problems would give the answer of a task away, and the learner hasn't asked for them.
-    pub fn hides_causes(&self) -> bool {
-        self.goal_that_hides_causes().is_some()
     }
 
     /// The goal of the task for which causes are hidden: from the first step that prepares it, until it is reached.

@@ -162,7 +162,7 @@ impl Script {
 
         // A solution names the fault, which the question after it may ask for.
         let is_solution = |entry: &TranscriptEntry| self.steps.get(entry.step).is_some_and(|step| step.is_solution);
-        let is_cause_open = self.is_awaiting_answer() || (self.drill.is_some() && self.hides_faults());
+        let is_cause_open = self.is_awaiting_answer() || (self.drill.is_some() && self.disclosure().hides_faults);
         if is_cause_open && entries.iter().any(is_solution) {
             &[]
         } else {
@@ -183,7 +183,7 @@ impl Script {
         };
         let steps_since = self.steps.get(last[0].step..=text).unwrap_or_default();
         // A learner who has a shell may have typed something newer.
-        if self.learner.shells > 0 || self.hides_causes() || steps_since.iter().any(needs_place) {
+        if self.learner.shells > 0 || self.disclosure().hides_causes || steps_since.iter().any(needs_place) {
             return &[];
         }
         last

@@ -20,7 +20,7 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
     // A specific sentence of the lesson explains more than a finding, but a general one may be wrong by now.
     let has_specific_feedback = script.goal.feedback.is_some() && !script.goal.is_feedback_general;
     if !has_specific_feedback
-        && !script.hides_panels()
+        && !script.disclosure().hides_panels
         && script.describe_failed_start(model).is_none()
         && let Some(side_effect) = script.side_effect(model)
     {

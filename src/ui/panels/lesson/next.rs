@@ -102,7 +102,8 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         return prose::clipped_line(&text, theme.info, width);
     }
 
-    if script.is_preparing_in_secret() && !matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
+    if script.disclosure().hides_preparation
+        && !matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
     {
         return prose::clipped_line(&format!("{spin} the lab is preparing the task"), theme.info, width);
     }
@@ -137,21 +138,19 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             format!("{}  {}", commands.join("; "), age(since))
         }
         (Some(StepKind::Do(_) | StepKind::Together(_)), StepProgress::Watching { since, .. }) => {
-            format!("until the command takes effect  {}", age(since))
+            format!("the lab is waiting for the command to take effect  {}", age(since))
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
-        (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
-            let goal = format!("until {}", condition.describe_as_goal(model));
-            let short = format!("{goal}  {}", age(since));
-            let long = format!("{short} of {}", metrics::format_duration_setting(*within_ms));
-            // The spinner and a space come before it.
-            prose::first_fitting([long, short], width.saturating_sub(2)).unwrap_or(goal)
+        (Some(StepKind::Wait { within_ms, .. }), StepProgress::Watching { since, .. }) => {
+            let limit = metrics::format_duration_setting(*within_ms);
+            format!("the lesson is waiting for the cluster  {} of {limit}", age(since))
         }
-        (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
-            format!("until {}  {}", condition.describe_as_goal(model), age(since))
+        (Some(StepKind::Expect { .. }), StepProgress::Watching { since, .. }) => {
+            format!("the lab is checking the effect  {}", age(since))
         }
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
-            format!("pausing  {} of {}", age(since), metrics::format_duration_setting(*ms))
+            let length = metrics::format_duration_setting(*ms);
+            format!("the lesson lets the cluster run  {} of {length}", age(since))
         }
         _ if script.is_testing_repair() => "the test may freeze or restart servers for a moment".to_owned(),
         (Some(StepKind::Goal { .. }), _) if can_pass => {

@@ -1,7 +1,7 @@
-//! What the drawings show of a node: its state, its position, and a note on what it is doing.
+//! A node's position, and a note on what it is doing, in words.
 
 use ratatui::style::Style;
-use replab_model::cluster::nodes::sample::{Role, Sample};
+use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Model, Node, NodeName};
@@ -10,117 +10,54 @@ use crate::panels::topology::tree::NodeTree;
 use crate::panels::writes;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
-use crate::widgets::node_badge::{self, NodeBadge};
 use crate::widgets::spinner_frame;
 
-/// A node's state with its `sync_state`, and a shorter form: "sync standby" and "sync", or "frozen, sync" and "frozen".
-pub(super) fn state_words(word: &str, sync: Option<&str>) -> [String; 2] {
-    match sync {
-        Some(sync) if word == node_badge::STANDBY => [format!("{sync} {word}"), sync.to_owned()],
-        Some(sync) => [format!("{word}, {sync}"), word.to_owned()],
-        None => [word.to_owned(), word.to_owned()],
-    }
+/// A node's position in the WAL and its timeline, as in "0/3000060 tl 2"; None if it was never sampled.
+pub(super) fn describe_position(tree: &NodeTree, branch_index: usize) -> Option<String> {
+    let node = tree.node(branch_index);
+    let sample = node.sample.as_ref()?;
+    let own_position = if sample.role == Role::Primary {
+        sample.wal
+    } else {
+        sample.replayed.unwrap_or(sample.wal)
+    };
+
+    // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead
+    // of its primary.
+    let position = tree
+        .standby_status(branch_index)
+        .filter(|status| matches!(status.link, LinkStatus::Connected(_)))
+        .and_then(|status| status.stages[3])
+        .unwrap_or(own_position);
+
+    let text = format!("{position} tl {}", sample.timeline);
+    Some(match tree.model.ambiguous_timeline_creator(node) {
+        Some(creator) => format!("{text} of {creator}"),
+        None => text,
+    })
 }
 
-/// What every drawing shows of a node.
-pub(super) struct NodeCard {
-    /// With its region, if it has one.
-    pub name: String,
-    pub short_name: String,
-    pub badge: NodeBadge,
-    /// "sync" or "quorum" for a synchronous standby.
-    pub sync: Option<&'static str>,
-    pub lsn: String,
-    pub timeline: String,
-    /// " of s1": the node that started the timeline. Empty unless another timeline has the same number.
-    pub timeline_creator: String,
-    pub note: String,
-    /// Whether the node doesn't answer, so that its position is the one last seen.
-    is_stale: bool,
-    /// The style of its values: dimmed if they are stale.
-    pub value_style: Style,
-    /// Whether the note is about a subscription or a restore, which no other panel shows.
-    is_note_unique: bool,
-    /// The style of the note, if the values are stale, commits wait there, or a restored copy lacks writes.
-    pub warning: Option<Style>,
-}
+/// What a node is doing, for one whose bar doesn't say that. It has a style if the node doesn't answer, if commits wait
+/// there, or if it is a restored copy that lacks writes.
+pub(super) fn note(tree: &NodeTree, branch_index: usize, theme: &Theme) -> (String, Option<Style>) {
+    let model = tree.model;
+    let node = tree.node(branch_index);
+    let waiting_commits = if model.write_target_name() == Some(&node.name) {
+        model.blocked_commits().len()
+    } else {
+        0
+    };
 
-impl NodeCard {
-    pub fn of(tree: &NodeTree, branch_index: usize, theme: &Theme) -> Self {
-        let model = tree.model;
-        let node = tree.node(branch_index);
-        let standby = tree.standby_status(branch_index);
-        let sample = node.sample.as_ref();
-
-        // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be
-        // ahead of its primary.
-        let replayed_per_upstream = standby
-            .filter(|status| matches!(status.link, LinkStatus::Connected(_)))
-            .and_then(|status| status.stages[3]);
-        let sampled_position = |sample: &Sample| {
-            if sample.role == Role::Primary {
-                sample.wal
-            } else {
-                sample.replayed.unwrap_or(sample.wal)
-            }
-        };
-        let lsn = replayed_per_upstream.or_else(|| sample.map(sampled_position));
-
-        let waiting_commits = if model.write_target_name() == Some(&node.name) {
-            model.blocked_commits().len()
-        } else {
-            0
-        };
-
-        // A node that is named after its region needs no suffix.
-        let region_suffix = match model.shared.regions.region(&node.name) {
-            Some(region) if *region != node.name => format!(" ({region})"),
-            _ => String::new(),
-        };
-
-        let are_values_old = !node.is_responding() || model.shared.engine_down.is_some();
-        let lacks_writes = model.restored_writes(node).is_some_and(|writes| writes.missing > 0);
-        let warning = if lacks_writes {
-            Some(theme.bad)
-        } else if are_values_old || waiting_commits > 0 {
-            Some(theme.warn)
-        } else {
-            None
-        };
-
-        Self {
-            name: format!("{}{region_suffix}", node.name),
-            short_name: node.name.to_string(),
-            badge: node_badge::badge_for_node(model, node, theme),
-            sync: tree.sync_word(branch_index),
-            lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
-            timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
-            timeline_creator: model
-                .ambiguous_timeline_creator(node)
-                .map(|by| format!(" of {by}"))
-                .unwrap_or_default(),
-            note: node_card_note(model, node, standby, waiting_commits),
-            is_stale: !node.is_responding(),
-            is_note_unique: node.is_restored
-                || (model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name)),
-            value_style: if are_values_old { theme.dim } else { Style::new() },
-            warning,
-        }
-    }
-
-    /// What replaces the position in a box that has no line for the note: "last seen" with the position if it is stale,
-    /// or else a note that no other panel shows.
-    pub fn instead_of_position(&self, max_width: usize) -> Option<String> {
-        if self.is_note_unique && !self.is_stale {
-            return Some(fit_note(&self.note, max_width));
-        }
-        if !self.is_stale || self.lsn.is_empty() {
-            return None;
-        }
-
-        let words = ["last seen", "last", "was"].into_iter();
-        prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
-    }
+    let are_values_old = !node.is_responding() || model.shared.engine_down.is_some();
+    let style = if model.restored_writes(node).is_some_and(|writes| writes.missing > 0) {
+        Some(theme.bad)
+    } else if are_values_old || waiting_commits > 0 {
+        Some(theme.warn)
+    } else {
+        None
+    };
+    let text = node_card_note(model, node, tree.standby_status(branch_index), waiting_commits);
+    (text, style)
 }
 
 /// Phrases of a note, each with a shorter form.

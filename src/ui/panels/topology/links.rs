@@ -10,11 +10,6 @@ use crate::text::prose;
 use crate::theme::Theme;
 
 impl NodeTree<'_> {
-    /// Whether the link between the nodes with these two indices is cut.
-    pub fn is_link_cut(&self, one: usize, other: usize) -> bool {
-        self.model.is_link_cut(&self.node(one).name, &self.node(other).name)
-    }
-
     /// The state of a node's link to its upstream.
     pub fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
         let model = self.model;
@@ -56,31 +51,6 @@ impl NodeTree<'_> {
         let node_end = LinkEnd::Node(name.clone());
         let is_used = self.model.writer.writes_to(name);
         link_annotation(self.model, &LinkEnd::Client, &node_end, width, is_used)
-    }
-
-    /// The glyph and colour of the clients at a node. None unless they write to it or their link has a remark.
-    pub fn client_link_glyph(
-        &self,
-        branch_index: usize,
-        arrow: char,
-        has_remark: bool,
-        theme: &Theme,
-    ) -> Option<(char, Style)> {
-        let writer = &self.model.writer;
-        let name = &self.node(branch_index).name;
-        let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
-        if !has_remark && !is_served {
-            return None;
-        }
-
-        let node_end = LinkEnd::Node(name.clone());
-        if self.model.shared.links.is_cut(&LinkEnd::Client, &node_end) {
-            Some(('╳', theme.bad))
-        } else if has_remark {
-            Some((arrow, theme.warn))
-        } else {
-            Some((arrow, theme.good))
-        }
     }
 }
 

@@ -13,8 +13,6 @@ pub(super) struct Branch<'a> {
     pub node: &'a Node,
     /// Index in `NodeTree::branches`.
     pub parent: Option<usize>,
-    pub depth: usize,
-    pub is_last_child: bool,
 }
 
 /// The nodes of a group as a forest, parents before children. The drawings name a node by its index here.
@@ -59,42 +57,17 @@ impl<'a> NodeTree<'a> {
 
         let model = self.model;
         let index = self.branches.len();
-        let depth = parent.map_or(0, |p| self.branches[p].depth + 1);
-        self.branches.push(Branch {
-            node,
-            parent,
-            depth,
-            is_last_child: false,
-        });
+        self.branches.push(Branch { node, parent });
 
         for child in &model.group.nodes {
             if upstream(child) == Some(&node.name) {
                 self.add_subtree(child, Some(index));
             }
         }
-
-        if let Some(last) = self.child_indices(index).last() {
-            self.branches[last].is_last_child = true;
-        }
     }
 
     pub fn node(&self, branch_index: usize) -> &'a Node {
         self.branches[branch_index].node
-    }
-
-    /// The number of nodes without standbys. A drawing has a column for each.
-    pub fn leaf_count(&self) -> u16 {
-        (0..self.branches.len())
-            .filter(|i| self.child_indices(*i).next().is_none())
-            .count() as u16
-    }
-
-    pub fn root_indices(&self) -> impl Iterator<Item = usize> {
-        (0..self.branches.len()).filter(|i| self.branches[*i].parent.is_none())
-    }
-
-    pub fn child_indices(&self, parent_index: usize) -> impl Iterator<Item = usize> {
-        (0..self.branches.len()).filter(move |i| self.branches[*i].parent == Some(parent_index))
     }
 
     pub fn standby_status(&self, branch_index: usize) -> Option<&StandbyStatus> {

@@ -17,13 +17,15 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::{Lab, Lsn, Model, Node, NodeName};
+use replab_model::lessons::script::{HighlightTarget, Script};
+use replab_model::{Lab, Lsn, Model, Node, NodeName, Stamp};
 
 use self::bar::Scale;
 use self::layout::{Columns, RowAreas};
 use self::origins::Origins;
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
+use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets;
 
@@ -36,7 +38,7 @@ mod origins;
 mod server;
 mod streams;
 
-pub(crate) use layout::needed_height;
+pub(crate) use layout::{least_height, needed_height};
 
 /// A server in the drawing.
 struct Row<'a> {
@@ -49,6 +51,8 @@ struct Row<'a> {
     is_awaited: bool,
     /// Whether it is its group's primary in a lab of several groups.
     has_origins: bool,
+    /// Whether a lesson's text points at it.
+    is_highlighted: bool,
     areas: RowAreas,
 }
 
@@ -95,10 +99,12 @@ impl Common {
 /// Every server that is drawn, with the number of its group.
 pub(super) fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
     let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
-    let slots = layout::slots(&trees, area, view).into_iter();
-    slots
-        .map(|slot| (slot.group, &trees[slot.group].node(slot.branch).name, slot.lines))
-        .collect()
+    let columns = Columns::new(lab, area.width, 0);
+    let place = |slot: layout::Slot| {
+        let name = &trees[slot.group].node(slot.branch).name;
+        (slot.group, name, columns.divide(slot.lines).server)
+    };
+    layout::slots(&trees, area, view).into_iter().map(place).collect()
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
@@ -153,8 +159,6 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     if let Some((text, style)) = describe_hidden(&trees, &slots, view) {
         let x = columns.divide(first.lines).server.x + 1;
         widgets::draw_text_at(buf, below, x, below.y, &text, style);
-    } else if lab.shared.script.is_some() {
-        origins::draw_apply_errors(buf, below, lab, theme);
     }
 }
 
@@ -171,8 +175,14 @@ fn row<'a>(tree: &'a NodeTree, branch: usize, areas: RowAreas) -> Row<'a> {
         extent: model.wal_extent(node, status),
         is_awaited: is_required && !node.is_primary_now(),
         has_origins: model.group_name.is_some() && model.primary.as_ref() == Some(&node.name),
+        is_highlighted: is_highlighted(node, model),
         areas,
     }
+}
+
+fn is_highlighted(node: &Node, model: Model) -> bool {
+    let mut highlights = model.shared.script.iter().flat_map(Script::highlights);
+    highlights.any(|target| matches!(target, HighlightTarget::Node(name) if *name == node.name))
 }
 
 /// Whether a server is streaming over a link without faults, and replaying.
@@ -225,4 +235,15 @@ fn describe_hidden(trees: &[NodeTree], slots: &[layout::Slot], view: &View) -> O
 fn fitting_link_label(text: &str, max_width: usize) -> &str {
     let whole = prose::first_fitting([text, text.trim_start_matches("slow ")], max_width);
     whole.unwrap_or_else(|| prose::fitting_words(text, max_width))
+}
+
+/// Dots that move along a path: at least one, however short it is.
+fn draw_moving_dots(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], now: Stamp, theme: &Theme) {
+    let step = (now.0 / 80_000) as usize;
+    let spacing = path.len().clamp(1, 12);
+    for (i, (x, y)) in path.iter().enumerate() {
+        if (i + spacing - step % spacing).is_multiple_of(spacing) {
+            widgets::draw_text_at(buf, area, *x, *y, "●", theme.good);
+        }
+    }
 }

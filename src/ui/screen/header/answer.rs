@@ -64,8 +64,8 @@ impl Answer {
     }
 }
 
-/// The journal's entries, the newest first. A lesson only has those about its current text that it doesn't hide.
-pub(super) fn entries_to_show(model: Model<'_>) -> impl Iterator<Item = &JournalEntry> {
+/// The journal's entries with their numbers, the newest first. A lesson only has those about its current text that it doesn't hide.
+pub(super) fn entries_to_show(model: Model<'_>) -> impl Iterator<Item = (usize, &JournalEntry)> {
     let journal = &model.shared.journal;
     let script = model.shared.script.as_ref();
     let first = script.and_then(first_entry_for_text).unwrap_or(0);
@@ -74,8 +74,7 @@ pub(super) fn entries_to_show(model: Model<'_>) -> impl Iterator<Item = &Journal
     let numbered = (first..journal.total_entries_written())
         .rev()
         .zip(journal.entries().rev());
-    let visible = numbered.filter(move |(number, _)| !hidden.as_ref().is_some_and(|all| all.contains(*number)));
-    visible.map(|(_, entry)| entry)
+    numbered.filter(move |(number, _)| !hidden.as_ref().is_some_and(|all| all.contains(*number)))
 }
 
 /// The number of the first journal entry that can be about the lesson's current text.
@@ -87,13 +86,15 @@ fn first_entry_for_text(script: &Script) -> Option<usize> {
 
 /// The newest entry that says more than the rest of the screen, unless a command or a failure has come after it.
 fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a JournalEntry> {
-    let is_current = |entry: &&JournalEntry| model.shared.script.is_some() || is_recent(entry, model);
-    for entry in entries_to_show(model).take_while(is_current) {
+    let script = model.shared.script.as_ref();
+    let is_current = |(_, entry): &(usize, &JournalEntry)| script.is_some() || is_recent(entry, model);
+    for (number, entry) in entries_to_show(model).take_while(is_current) {
         // The lesson has allowed for this failure, and the command's own error has an entry too.
         if matches!(entry.kind, EntryKind::Skipped(_)) {
             continue;
         }
-        if !is_drawn(entry, situation, model) {
+        let is_planned = script.is_some_and(|script| is_planned(number, entry, script, model));
+        if !is_planned && !is_drawn(entry, situation, model) {
             return Some(entry);
         }
         let is_new_finding = matches!(entry.kind, EntryKind::Finding(..)) && entry.tone != Tone::Good;
@@ -102,6 +103,42 @@ fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a Journa
         }
     }
     None
+}
+
+/// Whether an entry is about what the lesson does or intends, which its texts explain. What the learner does is news, and
+/// so is a command that the lab runs in their place.
+fn is_planned(number: usize, entry: &JournalEntry, script: &Script, model: Model) -> bool {
+    let step = script.results.partition_point(|result| result.after <= number);
+    let is_turn = script.steps.get(step).is_some_and(|step| step.by_learner);
+    let is_task_open = script.has_open_task();
+    // A task begins with a clean line.
+    if is_task_open && step < script.at {
+        return true;
+    }
+
+    match (&entry.kind, entry.kind.commands()) {
+        // The lesson's panel shows the SQL of a turn, with its result.
+        (_, [command, ..]) if is_turn && command.sql().is_some() => true,
+        (_, [command, ..]) => !is_turn && matches!(issuer_of(command, entry, model), Actor::Script | Actor::Lab),
+        (EntryKind::Lesson, _) => true,
+        (EntryKind::BurstFinished(_), _) => !is_turn && model.writer.is_burst_from_lesson,
+        (kind, _) if is_about_machine(kind) => false,
+        _ => !is_task_open && !script.is_over() && script.deviating_command.is_none(),
+    }
+}
+
+fn is_about_machine(kind: &EntryKind) -> bool {
+    matches!(
+        kind,
+        EntryKind::Platform
+            | EntryKind::RelayContainer
+            | EntryKind::HostReachability
+            | EntryKind::Stalled
+            | EntryKind::Overloaded
+            | EntryKind::OutOfMemory(_)
+            | EntryKind::SharedMemoryFull(_)
+            | EntryKind::DiskFull(_)
+    )
 }
 
 fn is_recent(entry: &JournalEntry, model: Model) -> bool {
@@ -167,7 +204,7 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
             .current_conflict_row()
             .is_some_and(|row| row.at == model.shared.compared_at);
     }
-    // A lesson's own shell commands and writes only prepare its next text.
+    // The transcript has the output of a lesson's shell commands.
     if command.shell_script().is_some() {
         return model.shared.script.is_some() && matches!(actor, Actor::Script | Actor::Lab);
     }

@@ -16,7 +16,6 @@ use replab_model::{Fault, Model, Node, NodeName};
 use super::headline::describe_trouble;
 use super::{answer, lost_writes, measured_effect};
 use crate::panels::commits;
-use crate::panels::lesson::text::without_answer;
 use crate::text::metrics;
 
 /// The sentence in several forms, the longest first. `model` is the group that the situation is about.
@@ -75,7 +74,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
 /// A lesson explains what will happen and what to do, or asks about it. So this only adds what was observed.
 fn sentences_in_lesson(situation: &Situation, script: &Script, model: Model) -> Vec<String> {
     let explanation = match situation {
-        _ if script.withholds_diagnosis() => None,
+        _ if script.disclosure().hides_diagnosis => None,
         Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
         Situation::FailedOver(failover, _) => lost_writes::describe_earlier_loss(failover),
         Situation::NoPrimary(_) | Situation::Fault(_) => explain_finding(situation, model),
@@ -269,11 +268,10 @@ fn explain_finding(situation: &Situation, model: Model) -> Option<String> {
         let since = finding.and_then(|finding| finding.node.has_symptom_since(*symptom));
         entry.tone != Tone::Good && since.is_some_and(|since| since <= entry.at)
     };
-    let entry = answer::entries_to_show(model).find(is_ongoing)?;
-
-    // The first sentence of such an entry is the finding's summary.
-    let text = without_answer(model, entry.sentences());
-    Some(with_full_stop(text.split_once(". ")?.1.to_owned()))
+    let entry = answer::entries_to_show(model)
+        .map(|(_, entry)| entry)
+        .find(is_ongoing)?;
+    Some(with_full_stop(entry.explanation.clone()))
 }
 
 /// What the commits of the lab's clients wait for.

@@ -7,7 +7,6 @@ use replab_model::cluster::symptom::Level;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Failover, Loss, Severity, Situation, Trouble};
-use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
 use replab_model::{Fault, Model, Node, NodeName};
 
@@ -89,6 +88,9 @@ impl Headline {
                 let [long, short] = describe_loss(*loss).unwrap_or_default();
                 Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
             }
+            Situation::FailedOver(failover, loss) if situation.severity() == Severity::Fine => {
+                failed_over("✔", failover, *loss)
+            }
             Situation::FailedOver(failover, loss) => failed_over("◆", failover, *loss),
             Situation::ClientsMoved(host) => {
                 let down = describe_missing_primary(model, model.primary.as_ref());
@@ -160,7 +162,7 @@ fn blocked(model: Model, commits: u64, longest_us: u64) -> Headline {
     let (awaited, reason) = describe_awaited(model);
     let mut texts = vec![format!("{waiting} for {awaited}"), waiting];
     if let Some(reason) = reason
-        && !model.shared.script.as_ref().is_some_and(Script::hides_faults)
+        && !model.shared.disclosure().hides_faults
     {
         texts.insert(0, format!("{}, {reason}", texts[0]));
     }

@@ -5,7 +5,6 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{LabStage, Model, Node};
 
@@ -16,7 +15,7 @@ use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
 
 /// On a narrower screen, the rule needs that key's room.
-const MIN_WIDTH_FOR_GROUP_KEY: u16 = 70;
+const MIN_WIDTH_FOR_GROUP_KEY: u16 = 90;
 /// From this width on, a sandbox's line also has the version and the runtime.
 const MIN_WIDTH_FOR_VERSION: u16 = 130;
 /// A running command gets at most this many columns, and is left out if fewer than the minimum are free.
@@ -47,7 +46,11 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
         Some(name) if model.shared.script.is_some() => format!(" · group {name}{key}"),
         _ => String::new(),
     };
-    let mut left = line![span!(theme.strong; " replab{group}")];
+    let place = match view.place_in_stage {
+        Some((number, count)) if model.shared.script.is_some() => format!(" · lesson {number} of {count}"),
+        _ => String::new(),
+    };
+    let mut left = line![span!(theme.strong; " replab{place}{group}")];
 
     let (rule, stale_note, style) = if view.hides_panels(model) {
         (String::new(), "", theme.dim)
@@ -76,7 +79,7 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
 
 /// Whether a task hides what the lab is doing.
 pub(super) fn is_secret(model: Model, view: &View) -> bool {
-    view.hides_panels(model) || model.shared.script.as_ref().is_some_and(Script::is_preparing_in_secret)
+    view.hides_panels(model) || model.shared.disclosure().hides_preparation
 }
 
 /// Appends those notes with which the line stays within `max_width` columns.

@@ -8,8 +8,8 @@ use ratatui::layout::Rect;
 use replab_model::Model;
 use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress};
 
-use crate::panels::lesson;
-use crate::panels::topology::{self, wal_bars};
+use crate::panels::topology::wal_bars;
+use crate::panels::{lesson, timeline};
 use crate::screen::layout::shell::TABLE_HEIGHT;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
@@ -19,7 +19,7 @@ use crate::widgets::top_rows;
 /// Lines above the text on a screen of 80x24, in a lesson without diagrams: enough for three standbys.
 const USUAL_HEIGHT: u16 = 9;
 
-/// Columns that the cluster's drawing needs, and that a table beside it needs.
+/// Columns that the servers' rows need, and that a table beside it needs.
 const CLUSTER_WIDTH: u16 = 36;
 const TABLE_WIDTH: u16 = 42;
 
@@ -54,6 +54,7 @@ impl PaneAllocator<'_> {
         }
 
         let (upper, text) = split_rows(body, if height < PANEL_HEIGHT { 0 } else { height });
+        self.lesson_title_y = Some(text.y);
         if self.shows_transcript() {
             return self.lay_out_with_transcript(upper, text);
         }
@@ -132,34 +133,27 @@ impl PaneAllocator<'_> {
         (body.height - text).max(least)
     }
 
-    /// Puts the cluster and one panel side by side on a wide screen. Otherwise the cluster is above the panel; in a low
-    /// area it is beside a table, or has only one line.
+    /// Puts the servers' rows above one panel. If no panel is asked for, the rows get the room that they can use.
     pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
-        if self.shows_wal() && self.focused_or_pointed_panel().is_none() {
-            return self.lay_out_wal_bars(area);
+        if let Some(panel) = self.panel_to_show(area) {
+            let rest = self.place_cluster_next_to(panel, area);
+            return self.place_lesson_panel(panel, rest);
         }
 
-        // Beside a table, the bars of several groups have no room for their labels.
-        let leaves_labels = !self.has_groups() || fits_beside_diagram(area);
-        let fits = |panel| (leaves_labels && fits_beside_cluster(panel, area)) || self.fits_below_cluster(panel, area);
-        let Some(panel) = self.panel_to_show(fits) else {
-            return self.place_panel(Panel::Cluster, area);
-        };
-        let rest = self.place_cluster_next_to(panel, area);
-        self.place_lesson_panel(panel, rest);
-    }
-
-    pub(super) fn shows_wal(&self) -> bool {
-        self.model.shared.script.is_some() && topology::has_wal_bars(self.model)
-    }
-
-    /// The bars need the whole width. As in a sandbox, the timeline is below them, if it fits.
-    fn lay_out_wal_bars(&mut self, area: Rect) {
-        let (bars, rest) = split_rows(area, wal_bars::needed_height(self.lab, area.height, area.height));
-        self.place_panel(Panel::Cluster, bars);
-        if rest.height >= DIAGRAM.1 {
-            self.place_panel(Panel::Timeline, rest);
+        let (rows, rest) = split_rows(area, wal_bars::needed_height(self.lab, area.height, area.height));
+        let earlier = self.earlier_panels().into_iter();
+        let mut candidates = earlier.chain([self.default_panel()]);
+        match candidates.find(|panel| rest.height >= self.min_height(*panel)) {
+            Some(panel) => {
+                self.place_panel(Panel::Cluster, rows);
+                self.place_lesson_panel(panel, rest);
+            }
+            None => self.place_panel(Panel::Cluster, area),
         }
+    }
+
+    pub(super) fn is_about_bars(&self) -> bool {
+        self.model.shared.script.as_ref().is_some_and(Script::is_about_bars)
     }
 
     pub(super) fn focused_or_pointed_panel(&self) -> Option<Panel> {
@@ -170,68 +164,125 @@ impl PaneAllocator<'_> {
         focused.or(self.pointed_panel())
     }
 
-    /// The lines that the cluster's drawing needs.
-    fn drawing_height(&self) -> u16 {
-        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
-        (nodes * 2 + 2).clamp(7, 9)
+    /// The panel in focus; else the one that the text highlights; else the one last focused or highlighted. Since a text
+    /// that highlights servers, such an earlier panel only stays if it fits below their rows.
+    fn panel_to_show(&self, area: Rect) -> Option<Panel> {
+        if let Some(panel) = self.focused_or_pointed_panel() {
+            return Some(panel);
+        }
+        if self.is_about_bars() {
+            return None;
+        }
+
+        let script = self.model.shared.script.as_ref();
+        let latest = script.and_then(|script| script.highlights_so_far().next());
+        let fits = |panel: &Panel| self.fits_below_rows(*panel, self.with_title_line(area));
+        let mut earlier = self.earlier_panels().into_iter();
+        match latest {
+            None => earlier.next().or(Some(self.default_panel()).filter(fits)),
+            Some(all) if panels_of(all, self.model).next().is_some() => earlier.next(),
+            Some(_) => earlier.find(fits),
+        }
     }
 
-    fn fits_below_cluster(&self, panel: Panel, area: Rect) -> bool {
-        area.height >= self.drawing_height() + min_height(panel)
+    /// The panels that were focused, highlighted or requested, the latest first.
+    fn earlier_panels(&self) -> Vec<Panel> {
+        let deck = self.unplaced_panels();
+        let focused = self.view.recent.iter().copied().filter(|panel| deck.contains(panel));
+        focused
+            .chain(highlighted_so_far(self.model))
+            .chain(self.requested_panels())
+            .collect()
     }
 
-    /// Places the cluster, and returns what is left of the area for this panel.
-    pub(super) fn place_cluster_next_to(&mut self, panel: Panel, area: Rect) -> Rect {
-        let drawing = self.drawing_height();
-        let is_tall = area.height >= drawing + DIAGRAM.1;
-        let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside_cluster(panel, area) && !is_tall) {
-            // The cluster is as wide beside a table as beside a diagram, where that fits.
-            let widest = if fits_beside_diagram(area) {
-                area.width - DIAGRAM.0
-            } else {
-                area.width
-            };
-            let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
-            split_columns(area, (area.width * share / 100).min(widest))
-        } else if self.fits_below_cluster(panel, area) {
-            let cluster_height = area.height.div_ceil(2).min(area.height - min_height(panel));
-            split_rows(area, cluster_height.max(drawing))
-        } else if self.status.height > 1 && self.status.bottom() == area.y {
-            // The cluster's line replaces the status's second row, so that the panel has all of the area.
-            self.status.height -= 1;
-            let with_status_row = Rect {
-                y: area.y - 1,
-                height: area.height + 1,
-                ..area
-            };
-            split_rows(with_status_row, 1)
+    /// The timeline would show the faults that a task hides.
+    fn default_panel(&self) -> Panel {
+        if self.model.shared.disclosure().hides_faults {
+            Panel::Replication
         } else {
-            split_rows(area, 1)
+            Panel::Timeline
+        }
+    }
+
+    /// The lines that a panel needs below the rows, with its frame.
+    fn min_height(&self, panel: Panel) -> u16 {
+        let script = self.model.shared.script.as_ref();
+        let has_highlighted = script.is_some_and(|script| script.highlights_so_far().next().is_some());
+        let is_highlighted = highlighted_so_far(self.model).any(|other| other == panel);
+        match panel {
+            Panel::Timeline if is_highlighted => timeline::height_of_lanes(self.model).max(DIAGRAM.1),
+            Panel::Timeline if has_highlighted => timeline::needed_height(self.model),
+            // At the start of a lesson, it has nothing to measure yet.
+            Panel::Timeline => timeline::height_of_lanes(self.model),
+            Panel::Transcript => TABLE_HEIGHT,
+            _ if panel.is_diagram() || panel == Panel::Compared => DIAGRAM.1,
+            _ => TABLE_HEIGHT + 1,
+        }
+    }
+
+    fn fits_below_rows(&self, panel: Panel, area: Rect) -> bool {
+        area.height >= wal_bars::least_height(self.lab) + self.min_height(panel)
+    }
+
+    /// The area with the line below it, if the lesson's title is there. That can lie on a panel's lower border.
+    fn with_title_line(&self, area: Rect) -> Rect {
+        Rect {
+            height: area.height + u16::from(self.lesson_title_y == Some(area.bottom())),
+            ..area
+        }
+    }
+
+    fn with_title_line_if_low(&self, panel: Panel, area: Rect) -> Rect {
+        if area.height < self.min_height(panel) && panel != Panel::Transcript {
+            self.with_title_line(area)
+        } else {
+            area
+        }
+    }
+
+    /// The area with the status's second row, if that is right above it.
+    fn with_status_row(&self, area: Rect) -> Rect {
+        let extra = u16::from(self.status.height > 1 && self.status.bottom() == area.y);
+        Rect {
+            y: area.y - extra,
+            height: area.height + extra,
+            ..area
+        }
+    }
+
+    /// Places the cluster, and returns the area for this panel. To keep the rows above the panel, it may use the lines of
+    /// the lesson's title and of the status's second row. If even that isn't enough, the rows are beside the panel, or
+    /// the servers share one line.
+    pub(super) fn place_cluster_next_to(&mut self, panel: Panel, area: Rect) -> Rect {
+        let with_title = if panel == Panel::Transcript {
+            area
+        } else {
+            self.with_title_line(area)
         };
+        let mut areas = [area, with_title, self.with_status_row(with_title)].into_iter();
+
+        let (cluster, rest) = if let Some(area) = areas.find(|area| self.fits_below_rows(panel, *area)) {
+            let spare = area.height.saturating_sub(self.usual_height(panel));
+            let height = wal_bars::needed_height(self.lab, spare, spare);
+            split_rows(area, height.max(wal_bars::least_height(self.lab)))
+        } else if area.width >= CLUSTER_WIDTH + min_width(panel) {
+            let width = (area.width * 45 / 100).min(area.width - min_width(panel));
+            let (rows, rest) = split_columns(area, width);
+            (rows, self.with_title_line_if_low(panel, rest))
+        } else {
+            let (line, rest) = split_rows(self.with_status_row(area), 1);
+            (line, self.with_title_line_if_low(panel, rest))
+        };
+
+        self.status.height = self.status.height.min(cluster.y - self.status.y);
         self.place_panel(Panel::Cluster, cluster);
         rest
     }
 
-    /// The panel in focus; else the one that the text highlights; else the one last focused or highlighted. For a text
-    /// about the cluster, such an earlier panel stays only if `leaves_drawing` says that the cluster's drawing still
-    /// fits with it.
-    fn panel_to_show(&self, leaves_drawing: impl Fn(Panel) -> bool) -> Option<Panel> {
-        let model = self.model;
-        let view = self.view;
-        if let Some(panel) = self.focused_or_pointed_panel() {
-            return Some(panel);
-        }
-
-        let deck = self.unplaced_panels();
-        let script = model.shared.script.as_ref();
-        let latest = script.and_then(|script| script.highlights_so_far().next());
-        let is_about_cluster = latest.is_none_or(|all| panels_of(all, model).next().is_none());
-        let focused = view.recent.iter().copied().filter(|panel| deck.contains(panel));
-        let mut earlier = focused
-            .chain(highlighted_so_far(model))
-            .chain(self.requested_panels())
-            .chain([Panel::Replication]);
-        earlier.find(|panel| !is_about_cluster || leaves_drawing(*panel))
+    /// The lines that a panel gets before the rows grow.
+    fn usual_height(&self, panel: Panel) -> u16 {
+        let wanted = panel.wanted_height(self.model).unwrap_or(0);
+        self.min_height(panel).max(wanted).max(DIAGRAM.1 + 1)
     }
 
     /// Places the panel, and below it a second one that the text highlights, if both fit. A highlighted panel or a
@@ -244,7 +295,9 @@ impl PaneAllocator<'_> {
             area.height / 2 >= height(panel).max(height(*other))
                 && (panel.is_diagram() || !other.is_diagram() || area.width >= DIAGRAM.0)
         };
+        let has_own_border = self.lesson_title_y.is_none_or(|y| area.bottom() <= y);
         let has_tabs = self.view.medium.has_keys()
+            && has_own_border
             && (self.view.focus == panel || !(highlighted.contains(&panel) || panel.is_diagram()));
 
         if let [first, second, ..] = highlighted[..]
@@ -266,7 +319,7 @@ impl PaneAllocator<'_> {
     fn place_further_panels(&mut self, panel: Panel, mut area: Rect) -> Rect {
         // These fill any area. And a task that hides the journal shouldn't show what has happened before.
         let is_long = matches!(panel, Panel::Trace | Panel::Journal);
-        let hides_journal = self.model.shared.script.as_ref().is_some_and(Script::hides_faults);
+        let hides_journal = self.model.shared.disclosure().hides_faults;
         if is_long || hides_journal || area.width < DIAGRAM.0 || !self.view.has_lesson(self.model) {
             return area;
         }
@@ -283,7 +336,7 @@ impl PaneAllocator<'_> {
         };
 
         let mut further = Vec::new();
-        for other in [Panel::Replication, Panel::Timeline, Panel::Lag] {
+        for other in [Panel::Timeline, Panel::Replication, Panel::Lag] {
             let height = height_of(other);
             if other != panel && area.height >= needed + height {
                 area.height -= height;
@@ -300,16 +353,7 @@ impl PaneAllocator<'_> {
     }
 }
 
-fn fits_beside_diagram(area: Rect) -> bool {
-    area.width >= CLUSTER_WIDTH + DIAGRAM.0
-}
-
-fn fits_beside_cluster(panel: Panel, area: Rect) -> bool {
+fn min_width(panel: Panel) -> u16 {
     let is_wide = panel.is_diagram() || matches!(panel, Panel::Compared | Panel::Transcript);
-    let width = if is_wide { DIAGRAM.0 } else { TABLE_WIDTH };
-    area.width >= CLUSTER_WIDTH + width
-}
-
-fn min_height(panel: Panel) -> u16 {
-    if panel.is_diagram() { DIAGRAM.1 } else { 8 }
+    if is_wide { DIAGRAM.0 } else { TABLE_WIDTH }
 }

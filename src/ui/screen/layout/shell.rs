@@ -3,10 +3,10 @@
 use ratatui::layout::Rect;
 
 use crate::panels::lesson;
+use crate::panels::topology::wal_bars;
 use crate::screen::layout::lesson::panels_of;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
-use crate::widgets::{skip_top_rows, top_rows};
 
 /// Lines of the shell's pane with its title.
 const SHELL_USUAL: u16 = 7;
@@ -15,7 +15,7 @@ const SHELL_SQUEEZED: u16 = 5;
 /// The same while the shell doesn't have the keys.
 const SHELL_UNFOCUSED: u16 = 3;
 
-/// Lines of a table with its frame, beside the cluster's drawing.
+/// Lines of a small table with its frame.
 pub(super) const TABLE_HEIGHT: u16 = 7;
 
 /// Columns that the commands of a lesson are written for.
@@ -31,7 +31,7 @@ impl PaneAllocator<'_> {
         if !self.view.has_lesson(self.model) || self.view.is_shell_in_use(self.model) {
             return true;
         }
-        let needs_rows = self.pointed_panel().is_some() || self.shows_wal();
+        let needs_rows = self.pointed_panel().is_some() || self.is_about_bars();
         let has_width_for_both = body.width >= 2 * COMMAND_WIDTH;
         !self.shows_recipe() && !self.shows_transcript() && (has_width_for_both || !needs_rows)
     }
@@ -71,19 +71,12 @@ impl PaneAllocator<'_> {
     /// Puts the cluster, the text and the shell one below the other. Lines go first to the commands to type, then to a
     /// few lines of the shell, then to the panel that the text points at, then to the cluster.
     fn stack_lesson_and_shell(&mut self, body: Rect) {
-        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let is_tight = body.height < 28;
-        let cluster = if is_tight {
-            (nodes + 2).min(body.height / 3)
-        } else {
-            (nodes * 2 + 2).clamp(6, body.height / 3)
-        };
-
-        // On a small screen the lesson's title lies on the lower border of the panel above: one line overlaps.
-        let overlap = u16::from(is_tight);
+        let most = body.height / if is_tight { 5 } else { 4 };
+        let cluster = wal_bars::needed_height(self.lab, most, most).max(wal_bars::least_height(self.lab));
 
         // The terminal's size doesn't depend on the text, so that its programs rarely redraw.
-        let below = body.height + overlap - cluster;
+        let below = body.height.saturating_sub(cluster);
         let shell_percent = if is_tight { 42 } else { 50 };
         let usual = (below * shell_percent / 100).max(SHELL_USUAL.min(below / 2));
         self.terminal_rows = usual.saturating_sub(1);
@@ -94,28 +87,22 @@ impl PaneAllocator<'_> {
         };
 
         let essential = lesson::essential_height(body, self.model, self.view);
-        let spare = (body.height + overlap).saturating_sub(essential + least);
+        let spare = body.height.saturating_sub(essential + least);
         let for_panel = self
             .pointed_panel()
             .map(|panel| if panel.is_diagram() { DIAGRAM.1 } else { TABLE_HEIGHT });
         let rest = match for_panel {
-            Some(lines) if lines <= spare && body.width >= 78 => {
-                let lines = lines.max(cluster.min(spare));
-                self.lay_out_cluster_and_panel(top_rows(body, lines));
-                // The lower border has the label "look here", so the lesson's title covers it only if no line is spare.
-                skip_top_rows(body, if lines < spare { lines } else { lines - overlap })
-            }
-            _ if cluster > spare => {
-                self.place_panel(Panel::Cluster, top_rows(body, 1));
-                skip_top_rows(body, 1)
-            }
-            _ if is_tight || body.width < 78 => {
-                self.place_panel(Panel::Cluster, top_rows(body, cluster));
-                skip_top_rows(body, cluster - overlap)
+            // The lesson's title may lie on the panel's lower border.
+            Some(lines) if lines <= spare + 1 && body.width >= 78 => {
+                let (upper, rest) = split_rows(body, (lines + 1 + cluster).min(spare));
+                self.lesson_title_y = Some(rest.y);
+                self.lay_out_cluster_and_panel(upper);
+                rest
             }
             _ => {
-                self.lay_out_cluster_and_panel(top_rows(body, cluster));
-                skip_top_rows(body, cluster)
+                let (upper, rest) = split_rows(body, if cluster > spare { 1 } else { cluster });
+                self.place_panel(Panel::Cluster, upper);
+                rest
             }
         };
 

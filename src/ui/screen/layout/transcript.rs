@@ -23,7 +23,7 @@ impl PaneAllocator<'_> {
     /// The transcript takes the place of the panel next to the cluster, however long it is. If the text or the user needs
     /// that panel, the transcript gets the rows that the text or the panel can spare, whichever are more.
     pub(super) fn lay_out_with_transcript(&mut self, upper: Rect, text: Rect) {
-        let bars = self.shows_wal().then_some(Panel::Cluster);
+        let bars = self.is_about_bars().then_some(Panel::Cluster);
         let typed = if let Some(panel) = self.focused_or_pointed_panel().or(bars) {
             let (essential, whole) = transcript::heights(upper.width, self.model, &self.view.theme);
             let wanted = panel.wanted_height(self.model).unwrap_or(DIAGRAM.1);

@@ -9,8 +9,7 @@ use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::{Model, Node};
 
 use super::layout::BOXED;
-use super::{Row, fitting_link_label};
-use crate::panels::topology::graph::draw_moving_dots;
+use super::{Row, draw_moving_dots, fitting_link_label};
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;

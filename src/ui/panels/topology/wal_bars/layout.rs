@@ -4,7 +4,7 @@
 use ratatui::layout::Rect;
 use replab_model::{Group, Lab, Node};
 
-use super::{is_plain_standby, marked_write};
+use super::{is_highlighted, is_plain_standby, marked_write};
 use crate::panels::topology::tree::NodeTree;
 use crate::view::View;
 use crate::widgets::{self, split_columns};
@@ -17,9 +17,22 @@ const STACKED: u16 = 2;
 const STATE_WIDTH: u16 = 9;
 const MAX_NAME_WIDTH: u16 = 12;
 
+/// Beside another panel, the drawing insists on at most this many lines. It counts the servers that don't fit.
+const MAX_LEAST_HEIGHT: u16 = 7;
+
+/// The lines with which each server has one.
+pub(crate) fn least_height(lab: &Lab) -> u16 {
+    let heading = u16::from(lab.group_count() > 1);
+    (server_count(lab) + heading).clamp(2, MAX_LEAST_HEIGHT)
+}
+
+fn server_count(lab: &Lab) -> u16 {
+    lab.groups.iter().map(|group| group.nodes.len() as u16).sum()
+}
+
 /// The lines for the drawing. It has boxes if they fit into `comfortable` lines, and never more than `most`.
 pub(crate) fn needed_height(lab: &Lab, comfortable: u16, most: u16) -> u16 {
-    let servers = lab.groups.iter().map(|group| group.nodes.len() as u16).sum::<u16>();
+    let servers = server_count(lab);
     let groups = lab.group_count() as u16;
     let heading = u16::from(groups > 1);
     if servers * BOXED + heading <= comfortable {
@@ -83,7 +96,7 @@ pub(super) fn slots(trees: &[NodeTree], area: Rect, view: &View) -> Vec<Slot> {
 /// The servers with the lowest numbers are shown if not all fit.
 fn importance(tree: &NodeTree, branch: usize, view: &View) -> u8 {
     let node = tree.node(branch);
-    if tree.is_selected(branch, view) {
+    if tree.is_selected(branch, view) || is_highlighted(node, tree.model) {
         0
     } else if node.is_primary() {
         1
@@ -134,7 +147,7 @@ impl Columns {
             72.. if !needs_room => (15, 17),
             56.. => (4, 15),
             _ if has_groups => (2, 4),
-            _ => (4, 6),
+            _ => (2, 12),
         };
 
         let names = lab.groups.iter().flat_map(Group::node_names);

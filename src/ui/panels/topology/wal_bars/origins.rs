@@ -319,14 +319,10 @@ fn with_name_of_group(mut origin: Origin, from: Model) -> Origin {
     origin
 }
 
-/// Writes the last error of each subscription that has one, as far as there is room.
-pub(super) fn draw_apply_errors(buf: &mut Buffer, area: Rect, lab: &Lab, theme: &Theme) {
-    let mut lines = Vec::new();
-    for status in lab.shared.drawn_subscriptions() {
-        if let Some(why) = &status.last_error {
-            let text = format!("{} can't apply what {} wrote: {why}", status.to, status.from);
-            lines.extend(prose::wrap(&text, theme.bad, area.width.into()));
-        }
-    }
-    widgets::lines(buf, area, lines);
+/// The last error of a subscription of this group. In a sandbox, the line below the state line explains it.
+pub(super) fn apply_error_in_lesson(model: Model<'_>) -> Option<&str> {
+    model.shared.script.as_ref()?;
+    let all = model.shared.drawn_subscriptions();
+    let mut incoming = all.filter(|status| Some(&status.to) == model.group_name.as_ref());
+    incoming.find_map(|status| status.last_error.as_deref())
 }

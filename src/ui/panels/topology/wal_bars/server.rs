@@ -13,9 +13,9 @@ use replab_model::{Model, Node};
 
 use super::bar::{self, BarLook, BarShape, Emphasis, Thickness};
 use super::layout::BOXED;
-use super::{Common, Row, is_plain_standby};
+use super::{Common, Row, is_plain_standby, origins};
 use crate::marks;
-use crate::panels::topology::card::{NodeCard, fit_note};
+use crate::panels::topology::card::{self, fit_note};
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -160,20 +160,40 @@ fn draw_box(buf: &mut Buffer, row: &Row, alarm: Option<Style>, theme: &Theme) {
 }
 
 fn shows_position(row: &Row, view: &View) -> bool {
-    row.areas.server.height >= BOXED && (view.zoom || row.areas.server.width >= MIN_WIDTH_FOR_POSITION)
+    let server = row.areas.server;
+    let has_room = server.height >= BOXED && (view.zoom || server.width >= MIN_WIDTH_FOR_POSITION);
+    has_room || row.is_highlighted
 }
 
-/// Writes the server's position and timeline at the left of its lower border, unless the fork is marked there.
+/// Writes the server's position and timeline on its lower border, beside the fork's label. Without a box, they are at
+/// the start of its bar.
 fn draw_position(buf: &mut Buffer, row: &Row, tree: &NodeTree, theme: &Theme) {
-    let card = NodeCard::of(tree, row.branch, theme);
+    let Some(position) = card::describe_position(tree, row.branch) else {
+        return;
+    };
+    let text = format!(" {position} ");
+    if row.areas.server.height < BOXED {
+        // Several bars have labels of their own.
+        if !row.has_origins {
+            let bar = row.areas.bar;
+            draw_text_at(buf, bar, bar.x, bar.y, &text, theme.base.patch(theme.strong));
+        }
+        return;
+    }
+
     let border = widgets::inset_horizontally(widgets::last_row(row.areas.server), 1);
-    let text = format!(" {} {}{} ", card.lsn, card.timeline, card.timeline_creator);
+    let width = prose::width(&text) as u16;
     let is_free = |x: u16| {
         buf.cell((x, border.y))
             .is_some_and(|cell| ["─", "━"].contains(&cell.symbol()))
     };
-    if !card.lsn.is_empty() && (border.x..border.x + prose::width(&text) as u16).all(is_free) {
-        draw_text_at(buf, border, border.x, border.y, &text, theme.dim.not_bold());
+    if let Some(x) = (border.x..border.right()).find(|x| (*x..x + width).all(is_free)) {
+        let style = if row.is_highlighted {
+            theme.strong
+        } else {
+            theme.dim.not_bold()
+        };
+        draw_text_at(buf, border, x, border.y, &text, style);
     }
 }
 
@@ -345,9 +365,14 @@ fn note(
 ) -> (String, Option<Style>) {
     let model = tree.model;
     let node = row.node;
+    if row.has_origins
+        && row.areas.server.height > 1
+        && let Some(error) = origins::apply_error_in_lesson(model)
+    {
+        return (prose::shortened(error, max_width), Some(theme.bad));
+    }
     if node.phase.is_some() || node.is_restored || row.extent.is_none() {
-        let card = NodeCard::of(tree, row.branch, theme);
-        return (card.note, card.warning);
+        return card::note(tree, row.branch, theme);
     }
     if let Some(stranded) = stranded
         && row.extent.is_some_and(|extent| extent.fork.is_some())

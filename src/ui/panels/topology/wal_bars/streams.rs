@@ -9,9 +9,8 @@ use replab_model::Node;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::vocabulary::terms::SyncState;
 
-use super::{Row, fitting_link_label};
+use super::{Row, draw_moving_dots, fitting_link_label};
 use crate::marks;
-use crate::panels::topology::graph::draw_moving_dots;
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;
 use crate::text::prose;
