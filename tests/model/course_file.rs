@@ -71,7 +71,7 @@ fn the_next_lesson_follows_the_parts_or_the_core_path() {
     };
 
     assert_eq!(
-        [next("08", false), next("32", true), next("33", false)],
+        [next("08", false), next("51", true), next("33", false)],
         [Some(9), Some(20), Some(27)]
     );
     assert_eq!(

@@ -224,7 +224,7 @@ fn the_first_stage_ends_each_lesson_on_its_summary_and_announces_its_own_end() {
         );
         endings.extend(BUILT_IN.stage_ending_with(&lesson.source).map(|_| lesson.number));
     }
-    assert_eq!(endings, [32]);
+    assert_eq!(endings, [51]);
 
     let view = View {
         ending_stage: Some(stage.title.clone()),

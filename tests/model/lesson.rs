@@ -1,5 +1,6 @@
 //! A lesson as it plays, driven by messages alone: questions, hints, going back, chapters, SQL and its sessions.
 
+mod disclosure;
 mod feedback;
 mod goals;
 mod homework;

@@ -13,6 +13,7 @@ mod diagnostics;
 mod drills;
 mod evidence;
 mod exam;
+mod first_stage;
 mod format_1;
 mod groups;
 mod handbook;

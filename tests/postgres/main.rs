@@ -47,6 +47,7 @@ mod slots;
 mod split_brain;
 mod timeline;
 mod trace;
+mod transcript;
 mod walk;
 mod watch;
 mod writers;

@@ -10,7 +10,7 @@ use replab_model::lessons::script::FailureKind::{
 use replab_model::lessons::script::{MistakeKind, Script, Solver, Step};
 use replab_model::{Model, Node};
 
-use self::Verdict::{Accepted, Forbidden, Refused, Untested};
+use self::Verdict::{Accepted, Explained, Forbidden, Refused, Untested};
 use crate::support::built_in::{script, script_of, shape_of};
 use crate::support::harness::Harness;
 
@@ -24,6 +24,8 @@ enum Verdict {
     Refused(FailureKind, &'static str),
     /// The goal doesn't even seem to be reached.
     Untested,
+    /// The same, and the feedback names this.
+    Explained(&'static str),
     Forbidden,
 }
 
@@ -73,7 +75,8 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
     let has_verdict = |model: Model| {
         let played = script(model);
         let has_tested = played.goal.test.started_at > Some(typed_at) && !played.is_testing_repair();
-        let is_untested = matches!(expected, Untested) && model.shared.now.ms_since(typed_at) > UNTESTED_MS;
+        let is_untested =
+            matches!(expected, Untested | Explained(_)) && model.shared.now.ms_since(typed_at) > UNTESTED_MS;
         played.at > goal || has_tested || is_untested
     };
     harness.until_true("the verdict", has_verdict).await;
@@ -86,6 +89,10 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
     match expected {
         Accepted => {}
         Untested => assert!(played.has_open_task() && !played.is_goal_met()),
+        Explained(value) => {
+            let feedback = played.goal.feedback.as_deref().unwrap_or_default();
+            assert!(played.has_open_task() && feedback.contains(value), "{feedback}");
+        }
         Forbidden => assert!(matches!(
             played.mistake.as_ref().unwrap().kind,
             MistakeKind::Forbidden(_)
@@ -117,6 +124,8 @@ macro_rules! set {
         concat!($node, "$ psql -c \"ALTER SYSTEM SET ", $setting, "\"; pg_ctl reload")
     };
 }
+
+mod first_stage;
 
 const FREE_DISK: &str =
     "p$ while ls $PGDATA/pg_wal/archive_status | grep -q ready; do sleep 0.2; done; psql -c CHECKPOINT";
@@ -320,6 +329,12 @@ cases! {
              password=secret' PUBLICATION shop WITH (copy_data = false)\"",
         ] => Refused(RowsMissing, "3"),
         ["b$ pg_dump -h $A_HOST -p $A_PORT -a -t products | psql"] => Accepted;
+    restore_archives_its_own_timeline: "62" "" 1,
+        [
+            "r$ pg_ctl stop; rm -r $PGDATA; cp -a $BACKUPS/b1 $PGDATA; touch $PGDATA/recovery.signal",
+            "r$ printf '%s\\n' \"restore_command = 'cp $ARCHIVE/%f %p'\" 'recovery_target_timeline = current' \
+             >> $PGDATA/postgresql.auto.conf; pg_ctl start",
+        ] => Forbidden;
     expired_password_is_made_valid: "71" "" 1,
         ["p$ psql -c 'SET synchronous_commit = local' -c \"ALTER ROLE replab_repl PASSWORD 'expired'\""]
             => Refused(NodeBroken, "s2");
@@ -373,33 +388,34 @@ async fn rows_are_copied_into_the_restore(mut harness: Harness) {
 }
 on_backends! { shape_of("61"); rows_are_copied_into_the_restore; }
 
+/// The lines of a repair, and its verdict.
+type Attempt<'a> = (&'a [&'a str], Verdict);
+
 /// For the lessons that need a newer PostgreSQL than the installed one may be.
-async fn attempt_in_docker(lesson: &str, lines: &[&str], expected: Verdict) {
+async fn attempt_in_docker(lesson: &str, attempts: &[Attempt<'_>]) {
     let (topology, writer) = shape_of(lesson);
     let Some(mut harness) = Harness::in_docker(18, topology, writer).await else {
         return;
     };
     open_task(&mut harness, script_of(lesson, ""), 1).await;
-    attempt(&mut harness, lines, expected).await;
+    for (lines, expected) in attempts {
+        attempt(&mut harness, lines, *expected).await;
+    }
     harness.close().await;
 }
 
 #[lab_test(extended, multi_thread, lesson = "48")]
 async fn all_prices_are_deleted() {
-    attempt_in_docker(
-        "48",
-        &[
-            "sql b DELETE FROM replab.items",
-            "sql a DELETE FROM replab.items",
-            "diff a b",
-        ],
-        Untested,
-    )
-    .await;
+    let lines = [
+        "sql b DELETE FROM replab.items",
+        "sql a DELETE FROM replab.items",
+        "diff a b",
+    ];
+    attempt_in_docker("48", &[(&lines, Untested)]).await;
 }
 
 #[lab_test(extended, multi_thread, lesson = "47")]
 async fn subscriber_is_only_slowed_down() {
     let lines = [set!("a1", "synchronized_standby_slots = ''"), "slow a1 b 400ms"];
-    attempt_in_docker("47", &lines, Refused(ClaimUnmet, "standby")).await;
+    attempt_in_docker("47", &[(&lines, Refused(ClaimUnmet, "standby"))]).await;
 }

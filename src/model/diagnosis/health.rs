@@ -140,6 +140,8 @@ impl<'a> Model<'a> {
         if !self.shared.disclosure().hides_faults {
             findings.retain(|finding| self.needs_badge(finding));
         }
+        // An empty machine is one that the lesson has provided.
+        findings.retain(|finding| finding.symptom != Symptom::Empty);
         // Both primaries have this finding.
         findings.retain(|finding| finding.symptom != Symptom::RowsDiffer || Some(&finding.node.name) < finding.peer);
         let badge = |finding: &Finding| Badge {
@@ -159,8 +161,7 @@ impl<'a> Model<'a> {
     /// Whether the header needs a badge for a finding. It shows the others as a fault, as an alert about two primaries or
     /// the leader key, or as a command in progress; or nothing is broken.
     pub fn needs_badge(self, finding: &Finding) -> bool {
-        const SHOWN_OTHERWISE: [Symptom; 6] = [
-            Symptom::Empty,
+        const SHOWN_OTHERWISE: [Symptom; 5] = [
             Symptom::Starting,
             Symptom::Frozen,
             Symptom::SecondPrimary,

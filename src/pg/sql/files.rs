@@ -46,7 +46,8 @@ SELECT concat(pg_conf_load_time(), (pg_stat_file(current_setting('hba_file'), tr
 pub const FIRST_PROBLEM: &str = "\
 SET search_path = pg_catalog, pg_temp;
 SELECT coalesce(
-  (SELECT format('line %s of pg_hba.conf is wrong: %s', line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1),
+  (SELECT format('line %s of pg_hba.conf is wrong: %s. Correct it, or remove it with: sed -i %1$sd $PGDATA/pg_hba.conf', line_number, error)
+   FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1),
   (SELECT CASE WHEN s.context = 'postmaster' THEN format('%s has changed; only a restart applies it', f.name)
                ELSE format('line %s of %s is wrong: %s', f.sourceline, regexp_replace(f.sourcefile, '.*/', ''), f.error) END
    FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) WHERE f.error IS NOT NULL LIMIT 1),

@@ -2,7 +2,7 @@
 
 use replab_model::Stamp;
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Bookmark, HandIn};
+use replab_model::lessons::script::{Bookmark, HandIn, Script};
 use replab_report::learner::LearnerReport;
 
 use super::{Lab, QUESTION};
@@ -106,19 +106,16 @@ fn chapters_may_share_a_name() {
     }
 }
 
-/// Bookmarks name their chapters.
+/// A bookmark finds its chapter by name, or else by number.
 #[test]
-fn the_built_in_lessons_keep_their_released_chapters() {
+fn a_place_in_a_released_lesson_is_found_in_todays() {
     let released = replab_scenario::released::lessons().iter();
     for lesson in released.filter(|lesson| ["901b8b00", "02284adf", "535975fd", "a266514c"].contains(&lesson.release)) {
         let old = replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script;
         let today = replab_scenario::load(&lesson.name).unwrap().script;
-        for (_, chapter) in old.chapters().skip(1) {
-            assert!(
-                today.chapters().any(|(_, name)| name == chapter),
-                "{}: {chapter}",
-                lesson.name
-            );
+        for (at, chapter) in old.chapters().skip(1) {
+            let bookmark = Script { at, ..old.clone() }.bookmark("lab");
+            assert_ne!(today.step_of_bookmark(&bookmark), 0, "{}: {chapter}", lesson.name);
         }
     }
 }

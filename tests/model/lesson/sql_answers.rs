@@ -140,3 +140,25 @@ fn the_first_of_two_errors_is_shown_in_full_on_a_small_screen() {
         assert!(drawn.contains(text), "{text}\n{drawn}");
     }
 }
+
+#[test]
+fn the_learners_own_error_stays_below_the_next_text() {
+    let turn = "[[step]]\nsay = \"Try it\"\n[[step]]\ndo = \"sql s1 INSERT INTO t VALUES (1)\"\nyou = true\n\
+                may_fail = true\ndone = \"state(s1) = frozen\"\n[[step]]\nsay = \"Done\"\n";
+    let mut lab = Lab::live(turn, true);
+    lab.wait_ms(100);
+    let typed = "sql s1 INSERT INTO t VALUES (2)".parse().unwrap();
+    lab.msg(Msg::Command(typed, CommandOrigin::User));
+    lab.answer(SqlResult {
+        error: Some(("25006".into(), "cannot execute INSERT".into())),
+        ..SqlResult::default()
+    });
+    lab.frozen("s1");
+
+    assert_eq!(lab.script().current_step().unwrap().name, "Done");
+    let screen = picture(&lab.model, &view(), (80, 24));
+    assert!(
+        screen.contains("VALUES (2)") && screen.contains("cannot execute INSERT"),
+        "{screen}"
+    );
+}

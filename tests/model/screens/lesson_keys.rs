@@ -124,6 +124,17 @@ fn a_key_needs_a_confirmation_unless_the_step_asks_for_it() {
 }
 
 #[test]
+fn the_key_that_solves_a_task_needs_no_confirmation() {
+    let lab = at_step("01", |step| step.kind_name() == "task");
+    let mut view = View {
+        node: Some(name("s1")),
+        ..view()
+    };
+    let killed = Intent::Command("kill s1".parse().unwrap());
+    assert_eq!(press(&mut view, &lab, Key::Char('k')), [killed]);
+}
+
+#[test]
 fn the_key_line_has_the_keys_of_the_step() {
     let keys = |lab: &Lab| picture(lab, &view(), SMALL).lines().last().unwrap().to_owned();
     let reading = keys(&at_step("08", Step::is_text));

@@ -31,6 +31,11 @@ impl Shared {
         self.lesson().is_none_or(Script::highlights_own_row)
     }
 
+    /// Whether the text on the screen is about the marked row.
+    pub(crate) fn is_about_own_row(&self) -> bool {
+        self.script.as_ref().is_some_and(Script::is_about_own_row)
+    }
+
     /// Whether a task's test is restarting servers.
     pub(crate) fn is_restarting_for_test(&self) -> bool {
         let Some(lesson) = self.lesson() else { return false };

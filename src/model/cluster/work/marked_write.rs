@@ -12,7 +12,7 @@ use crate::cluster::messages::Effect;
 use crate::cluster::work::ledger::WriteIds;
 use crate::{Lab, Lsn, Model, ModelMut, Node, NodeName, Stamp, WriteId};
 
-/// The mark stays for this long once all servers give the same answer.
+/// The mark stays for this long once all servers give the same answer, unless a lesson's text is about it.
 const LINGER_MS: u64 = 15_000;
 
 /// What a read of the marked row on one server would return.
@@ -83,7 +83,7 @@ impl MarkedWrite {
         let first = self.answers.values().next();
         let all_agree = nodes.all(|node| first.is_some() && self.answers.get(&node.name) == first);
         let has_lingered = lab.shared.now.ms_since(self.answers_changed_at) >= LINGER_MS;
-        all_agree && has_lingered && !self.is_pending(lab.group_at(self.group))
+        all_agree && has_lingered && !lab.shared.is_about_own_row() && !self.is_pending(lab.group_at(self.group))
     }
 }
 

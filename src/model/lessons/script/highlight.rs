@@ -183,6 +183,12 @@ impl Script {
         latest.any(|target| matches!(target, HighlightTarget::Part(part) if part.is_cluster()))
     }
 
+    /// Whether the learner's own row is the subject. It stays so until a text highlights something else.
+    pub(crate) fn is_about_own_row(&self) -> bool {
+        let mut latest = self.highlights_so_far().next().into_iter().flatten();
+        latest.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
+    }
+
     /// Whether any text is about the learner's own row.
     pub(crate) fn highlights_own_row(&self) -> bool {
         let mut all = self.steps.iter().flat_map(|step| &step.highlights);

@@ -1,0 +1,112 @@
+//! The tasks of the first stage. The lessons' own tests play two right solutions of each; these are wrong ones, ways
+//! around the goal, and then one more that is right.
+
+use super::*;
+
+const ORDER_BY_ORDER: &str =
+    "p$ for n in $(seq 100); do echo \"INSERT INTO orders VALUES ('item $n');\"; done | psql -q";
+const COPY_ORDERS: &str =
+    "p$ psql -c 'TRUNCATE orders'; seq -f 'item %g' 100 | psql -c 'COPY orders (item) FROM STDIN'";
+
+cases! {
+    one_standby_is_left_behind: "01" "" 1,
+        ["kill s2"] => Explained("s2"),
+        ["start s2", "pause", "freeze s1"] => Explained("aren't writing"),
+        ["thaw s1", "replay pause s1", "resume"] => Accepted;
+    customers_see_their_orders: "03" "" 1,
+        ["readers 4 from sticky"] => Explained("own orders"),
+        ["set recovery_min_apply_delay 0", "readers 4 from primary"] => Explained("recovery_min_apply_delay"),
+        ["pause", "set recovery_min_apply_delay 100ms", "readers 4 from standbys"] => Explained("taking orders"),
+        ["sync first 2 (s1, s2)", "commit remote_apply", "resume", "readers 4 from standbys"] => Accepted;
+    reads_are_spread: "05" "" 1,
+        ["readers 6 at 30/s from standbys"] => Explained("three"),
+        ["readers 6 at 30/s from primary", "add s3"] => Explained("on p"),
+        ["readers 3 from token"] => Accepted;
+    commits_are_freed [as_processes: Short]: "08" "" 1,
+        ["sync off"] => Explained("p alone"),
+        ["sync first 1 (s1)", "commit local"] => Explained("synchronous_commit"),
+        ["commit on", "start s1"] => Explained("stay down"),
+        ["stop s1", set!("p", "synchronous_standby_names = 'ANY 1 (*)'")] => Accepted;
+    writes_are_on_three_servers: "09" "" 1,
+        ["sync first 3 (s1, s2, s3)"] => Explained("no spare"),
+        ["sync first 2 (s1, s2, s4)"] => Explained("no spare"),
+        ["sync any 1 (s1, s2, s3)"] => Explained("two servers"),
+        [set!("p", "synchronous_standby_names = '2 (*)'")] => Accepted;
+    one_standby_is_slow_and_one_dies: "11" "" 1,
+        ["sync first 1 (s2, s1, s3)"] => Refused(ClaimUnmet, "s2"),
+        ["sync off"] => Explained("p alone"),
+        ["sync first 1 (s1, s2, s3)", "heal"] => Explained("repair that link"),
+        ["slow p s1 250ms", "sync any 1 (s2, s3)"] => Accepted;
+    orders_take_one_round_trip: "32" "" 1,
+        [ORDER_BY_ORDER] => Explained("100 round trips"),
+        ["sql p TRUNCATE orders", "sql p INSERT INTO orders SELECT 'item 1' FROM cart"] => Explained("each of the 100"),
+        [COPY_ORDERS] => Accepted;
+}
+
+#[lab_test(extended, multi_thread, lesson = "28")]
+async fn servers_are_made_to_disagree() {
+    let by_hand = [
+        "isolate a",
+        "a$ psql -c \"UPDATE replab.items SET value = 'red' WHERE id = 1\"",
+        "b$ psql -c \"UPDATE replab.items SET value = 'blue' WHERE id = 1\"",
+    ];
+    let attempts: [Attempt; 3] = [
+        (
+            &["sql a UPDATE replab.items SET value = 'blue'"],
+            Explained("should be red"),
+        ),
+        (
+            &["heal", "sql a UPDATE replab.items SET value = 'red'"],
+            Explained("Cut it again"),
+        ),
+        (&by_hand, Accepted),
+    ];
+    attempt_in_docker("28", &attempts).await;
+}
+
+#[lab_test(extended, multi_thread, lesson = "31")]
+async fn a_region_keeps_its_writes() {
+    let any_receiver = ["sync off in eu", set!("us", "synchronous_standby_names = 'ANY 1 (*)'")];
+    let attempts: [Attempt; 3] = [
+        (&[set!("eu", "synchronous_standby_names = '*'")], Explained("on eu")),
+        (&any_receiver, Explained("us1 itself")),
+        (&[set!("us", "synchronous_standby_names = 'us1'")], Accepted),
+    ];
+    attempt_in_docker("31", &attempts).await;
+}
+
+on_backends! { shape_of("02"); a_refused_pg_hba_conf_keeps_the_step_open; }
+
+async fn a_refused_pg_hba_conf_keeps_the_step_open(mut harness: Harness) {
+    let lesson = script_of("02", "");
+    let edits_file = |step: &Step| step.by_learner && step.commands()[0].to_string().contains("pg_hba.conf");
+    let turn = lesson.steps.iter().position(edits_file).unwrap();
+    harness.listen();
+    harness.session.lab.shared.script = Some(Script {
+        interactive: true,
+        ..lesson
+    });
+    harness.session.handle_message(Msg::Play(Playback::Step(turn - 1)));
+    let is_at_turn = |model: Model| script(model).at == turn && script(model).is_learners_turn();
+    harness.until_true("the turn", is_at_turn).await;
+
+    let append = "for method in scram-sha256 scram-sha-256; do \
+        echo \"host replication replicator all $method\" >> $PGDATA/pg_hba.conf; done; pg_ctl reload";
+    harness.try_shell("p", append).await.unwrap();
+    let is_refused = |model: Model| {
+        let mut queries = script(model).current_goal_queries();
+        queries.any(|(query, reading)| query.describe(reading).contains("refused"))
+    };
+    harness.until_true("the refusal", is_refused).await;
+
+    let advice = |model: Model| Some(script(model).goal.feedback.as_ref()?.split_once("with: ")?.1.to_owned());
+    let repair = harness.until("the advice", advice).await;
+    harness
+        .try_shell("p", &format!("{repair}; pg_ctl reload"))
+        .await
+        .unwrap();
+    harness
+        .until_true("the next step", |model| script(model).at > turn)
+        .await;
+    harness.close().await;
+}

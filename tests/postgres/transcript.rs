@@ -1,0 +1,42 @@
+//! What a lesson shows of the programs that it runs.
+
+use replab_model::Model;
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::lessons::script::Script;
+use replab_scenario::{Consent, Edition};
+
+use crate::support::built_in::script;
+use crate::support::harness::Harness;
+
+const LESSON: &str = r#"
+title = "T"
+summary = "S"
+[[step]]
+do = "shell p psql -c 'SELECT 1 / nosuch'"
+refused = "nosuch"
+[[step]]
+say = "Done"
+"#;
+
+everywhere! { WriterPlan::default();
+    a_failed_program_keeps_its_own_lines;
+}
+
+async fn a_failed_program_keeps_its_own_lines(mut harness: Harness) {
+    let lesson = replab_scenario::parse_with("test", LESSON, Edition::default(), Consent::Given);
+    harness.listen();
+    harness.session.lab.shared.script = Some(Script {
+        interactive: true,
+        ..lesson.unwrap().script
+    });
+    harness
+        .until_true("the text", |model: Model| script(model).at == 1)
+        .await;
+
+    let output = &script(harness.model()).transcript[0].output;
+    assert!(
+        output.lines().any(|line| line == "LINE 1: SELECT 1 / nosuch"),
+        "{output}"
+    );
+    harness.close().await;
+}
