@@ -135,8 +135,6 @@ fn pictures_of_the_main_screens() {
     drop(lab);
 
     let mut lesson = Terminal::start_in(&env, &COLOURS, &["play", "08"], LESSON_SIZE);
-    lesson.until_text(phrases::SPACE_CONTINUES);
-    lesson.keys(" ");
     lesson.until_text(phrases::YOUR_TURN);
     lesson.keys(" ");
     lesson.until_text("s1 is synchronous now");

@@ -148,6 +148,14 @@ fn late_sample_does_not_undo_a_promotion() {
 }
 
 #[test]
+fn a_server_that_was_initialised_separately_is_no_split_brain() {
+    let stops = crate::read_along::read_along("02-by-hand");
+    let (_, lab) = &stops[5];
+    assert_eq!(states(lab, "s1").last(), Some(&LaneState::Primary));
+    assert_eq!(brackets(lab, BracketKind::SplitBrain), [""; 0]);
+}
+
+#[test]
 fn split_brain_shows_two_primaries_and_the_writes_of_each() {
     let lab = split_brain().lab.model;
     assert_eq!(

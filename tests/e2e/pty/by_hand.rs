@@ -130,7 +130,10 @@ const READ_REPLICAS: &[Detour] = &[
             Retry,
         ],
     ),
-    ("from token", &[Shell("s2", "pg_ctl stop"), Sees(Stopped("s2")), Retry]),
+    (
+        "remote_apply",
+        &[Shell("s2", "pg_ctl stop"), Sees(Stopped("s2")), Retry],
+    ),
 ];
 
 const ASYNC_FAILOVER: &[Detour] = &[
@@ -535,9 +538,9 @@ const READ_SCALING: &[Detour] = &[
 ];
 
 const LAG: &[Detour] = &[
-    ("rate max", TYPES_OUTSIDE_THE_SHELL),
-    ("rate max", PRESSES_THE_WRONG_KEY),
-    ("rate max", STOPS_THE_PRIMARY),
+    ("replay pause", TYPES_OUTSIDE_THE_SHELL),
+    ("replay pause", PRESSES_THE_WRONG_KEY),
+    ("replay pause", STOPS_THE_PRIMARY),
 ];
 
 const FIRST_N: &[Detour] = &[

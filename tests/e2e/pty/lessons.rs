@@ -1,6 +1,6 @@
 //! Lessons played interactively.
 
-use replab_model::lessons::script::StepKind;
+use replab_model::lessons::script::{HighlightTarget, StepKind};
 
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
@@ -14,6 +14,8 @@ enum Stop {
     Asks,
     /// The learner's own action, in the screen's words.
     YourTurn(String),
+    /// A task, with what the screen says about it, which changes with each hint.
+    Task(String),
     Over,
 }
 
@@ -32,6 +34,9 @@ fn stop(screen: &str) -> Option<Stop> {
         .and_then(|(_, text)| text.split_once(&format!(". {}", phrases::LAB_DOES_IT)));
     match asked {
         Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
+        None if summary.contains(phrases::HINT_OFFER) || summary.contains(phrases::SOLUTION_OFFER) => {
+            Some(Stop::Task(flatten(screen.split_once("─ text")?.1)))
+        }
         None if screen.contains(phrases::FINISHED) => Some(Stop::Over),
         None if asks(screen) => Some(Stop::Asks),
         None => screen.contains(phrases::SPACE_CONTINUES).then_some(Stop::Reads),
@@ -95,7 +100,7 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
 }
 
 /// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `actions`:
-/// whether the learner does what the lesson leaves to them; else the lab does.
+/// whether the learner does what the lesson leaves to them; else the lab does. The lab solves every task.
 fn play(terminal: &mut Terminal, actions: bool) {
     let position = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
     loop {
@@ -110,6 +115,7 @@ fn play(terminal: &mut Terminal, actions: bool) {
             }
             Some(Stop::YourTurn(how)) if actions => follow_instruction(terminal, &how),
             Some(Stop::Reads | Stop::YourTurn(_)) => terminal.keys(" "),
+            Some(Stop::Task(_)) => terminal.keys("H"),
         }
 
         // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right
@@ -186,6 +192,7 @@ fn lesson_text_is_fully_visible_at_80x24() {
         let (parts, key) = match &step.kind {
             StepKind::Ask(question) => (question.choices.clone(), (question.answer + 1).to_string()),
             StepKind::Say(text) | StepKind::Observe(text) => (paragraphs(text), " ".to_owned()),
+            StepKind::Task(text) => (paragraphs(text), String::new()),
             StepKind::Reveal(of) => (paragraphs(&script.question_at_step(*of).unwrap().why), " ".to_owned()),
             other => unreachable!("{other:?} is no text"),
         };
@@ -193,7 +200,8 @@ fn lesson_text_is_fully_visible_at_80x24() {
         loop {
             let (all, what) = terminal.until(&step.name, |screen| {
                 let read = flatten(screen).replace(['*', '#'], "");
-                let framed = step.highlights.is_empty() || screen.contains('╔');
+                let is_panel = |target| matches!(target, &HighlightTarget::Part(part) if !part.is_cluster());
+                let framed = !step.highlights.iter().any(is_panel) || screen.contains('╔');
                 let all = framed && parts.iter().all(|part| read.contains(part.as_str()));
                 let what = stop(screen)?;
                 (all || matches!(what, Stop::YourTurn(_))).then_some((all, what))
@@ -201,6 +209,7 @@ fn lesson_text_is_fully_visible_at_80x24() {
             match what {
                 Stop::YourTurn(_) if all => break,
                 Stop::YourTurn(how) => follow_instruction(&mut terminal, &how),
+                Stop::Task(_) => break terminal.command("sync any 1 (s1, s2)"),
                 _ => break terminal.keys(&key),
             }
         }

@@ -366,7 +366,9 @@ impl IncidentLog {
 
         let mut primaries: Vec<(&str, &Bar)> = Vec::new();
         for row in rows {
-            let bars = row.bars.iter().filter(|bar| bar.span.state == LaneState::Primary);
+            let is_own =
+                |bar: &&Bar| bar.span.state == LaneState::Primary && bar.span.detail != SpanDetail::OtherCluster;
+            let bars = row.bars.iter().filter(is_own);
             primaries.extend(bars.map(|bar| (row.owner.name(), bar)));
         }
 
@@ -518,6 +520,7 @@ impl Bar {
             (LaneState::Primary, SpanDetail::Fork { timeline, .. } | SpanDetail::Timeline(timeline)) => {
                 or(format!("primary, timeline {timeline}"), &["primary"])
             }
+            (LaneState::Primary, SpanDetail::OtherCluster) => or("primary of another cluster".to_owned(), &["primary"]),
             (LaneState::Primary, _) => vec!["primary".to_owned()],
             (LaneState::Standby, SpanDetail::Rejoined(method)) if *method != RejoinedBy::Straight => {
                 let long = with_peer("standby", "of")

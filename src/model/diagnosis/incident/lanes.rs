@@ -166,6 +166,8 @@ pub enum SpanDetail {
     Segments { first: Segment, count: u64 },
     /// Replay stopped at a recovery target, at this time.
     Target(Stamp),
+    /// The primary was initialised separately, so it doesn't compete with the lab's.
+    OtherCluster,
 }
 
 /// A state, from its start until the next span of its lane.
@@ -247,6 +249,14 @@ impl Lane {
     /// Adds a primary's WAL timeline to its current span. The lab learns of a new timeline only after the promotion,
     /// when the span has already begun.
     fn record_timeline(&mut self, model: Model, node: &Node) {
+        if node.sample.is_some()
+            && model.system_identifier.is_some()
+            && !model.has_own_system_identifier(node)
+            && let Some(span) = self.spans.last_mut()
+        {
+            span.detail = SpanDetail::OtherCluster;
+            return;
+        }
         let Some(timeline) = node.history.and_then(|at| model.timelines.get(at)) else {
             return;
         };

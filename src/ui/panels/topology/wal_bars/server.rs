@@ -85,6 +85,10 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
 
     if shows_position(row, view) {
         draw_position(buf, row, tree, theme);
+        if area.height == 1 && note_area == row.areas.bar {
+            let position = card::describe_position(tree, row.branch).unwrap_or_default();
+            note_area = widgets::split_columns(note_area, prose::width(&position) as u16 + 1).1;
+        }
     }
 
     let max_width = note_area.width.saturating_sub(2).into();
