@@ -53,6 +53,10 @@ pub struct GradeArgs {
     /// The rule if neither --attempt nor the course names one. A hosted class passes this.
     #[arg(long, hide = true, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
     pub default_attempt: AttemptRule,
+    /// If the class has played editions of a lesson with different maximum points, scale each student's points to the
+    /// highest maximum, so that full marks stay full marks.
+    #[arg(long)]
+    pub scale_editions: bool,
     /// A TOML file with later due dates for single students; needs --course.
     #[arg(long, value_name = "FILE")]
     pub extensions: Option<PathBuf>,

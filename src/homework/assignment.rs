@@ -15,6 +15,8 @@ pub(super) struct Assignment {
 #[derive(Clone, Debug, Default)]
 pub struct GradingRules {
     pub attempt: AttemptRule,
+    /// Whether to scale the points of each edition to the highest maximum that the class has played.
+    pub scales_editions: bool,
     /// The login names that get a row even without a hand-in.
     pub enrolled: Vec<String>,
     pub extensions: Vec<Extension>,

@@ -13,14 +13,15 @@
 //!    has no other.
 //! 3. Each attempt is represented by its hand-in with the most points, or the latest of those in a tie. The attempt is
 //!    *intact* unless that file is damaged, or its questions or tasks differ from every known edition.
-//! 4. The `AttemptRule` chooses an attempt. `FirstAnswer` instead takes each step's earliest outcome.
+//! 4. The `AttemptRule` chooses an attempt. `FirstAnswer` instead takes each step's earliest outcome, and adds up
+//!    those of one edition.
 //! 5. For the points that were earned on time, the rule is applied again to what had happened by the due date.
 //!
 //! # Invariants
 //!
 //! - If a student has any hand-ins for a lesson, at least one counts. Only `FirstAnswer` counts several.
 //! - Nothing that happens after the due date lowers the points that were earned on time.
-//! - The points never exceed the maximum of the editions that the student played.
+//! - The points never exceed the maximum of the editions that the student played, unless they are scaled.
 //!
 //! # Example
 //!
@@ -49,6 +50,11 @@ pub struct AttemptPart {
     /// When its file breaks off; None if that is complete.
     pub(super) damaged_at: Option<Timestamp>,
     pub(super) max_points: u32,
+    /// The maximum that its points are scaled to; None if they count as they are.
+    #[serde(skip)]
+    pub(super) scaled_max_points: Option<u32>,
+    /// The questions and tasks of its edition.
+    pub(super) steps: Vec<GradedStep>,
     pub(super) outcomes: Vec<Outcome>,
 }
 
@@ -66,6 +72,8 @@ pub(super) struct Outcome {
     /// The step's index in the edition that it was graded by.
     pub edition_step: usize,
     pub points: u32,
+    /// The first answer to a question, as an index into the choices of that edition.
+    pub choice: Option<usize>,
     pub at: Timestamp,
     pub is_carried: bool,
     /// Whether it answers a question that seems to have been replaced since. A bookmark drops such a result.
@@ -76,13 +84,30 @@ pub(super) struct Outcome {
 
 impl AttemptPart {
     pub(super) fn points_until(&self, due: Timestamp) -> u32 {
-        points_until(&self.outcomes, due)
+        self.sum_until(&self.outcomes, due)
     }
-}
 
-fn points_until(outcomes: &[Outcome], due: Timestamp) -> u32 {
-    let on_time = outcomes.iter().filter(|outcome| outcome.at <= due);
-    on_time.map(|outcome| outcome.points).fold(0, u32::saturating_add)
+    /// The points of those outcomes that belong to its edition, and were decided in time.
+    fn sum_until(&self, outcomes: &[Outcome], due: Timestamp) -> u32 {
+        let counting = outcomes
+            .iter()
+            .filter(|outcome| outcome.at <= due && self.steps.contains(&outcome.step));
+        // Two editions may divide their points differently.
+        let sum = counting.map(|outcome| outcome.points).fold(0, u32::saturating_add);
+        sum.min(self.max_points)
+    }
+
+    /// Rounds to the nearest point. The new maximum is never lower, so only full marks become full marks.
+    fn scaled(&self, points: u32) -> u32 {
+        match self.scaled_max_points {
+            Some(maximum) if self.max_points > 0 => {
+                let own = u64::from(self.max_points);
+                let rounded = (u64::from(points) * u64::from(maximum) + own / 2) / own;
+                u32::try_from(rounded).unwrap_or(maximum)
+            }
+            _ => points,
+        }
+    }
 }
 
 /// A student's result in one lesson.
@@ -120,9 +145,13 @@ pub fn score(parts: &[&AttemptPart], due: Option<Timestamp>, rule: AttemptRule) 
     if rule == AttemptRule::FirstAnswer {
         let (sources, outcomes): (BTreeSet<usize>, Vec<Outcome>) = first_outcomes(parts, Timestamp::MAX).unzip();
         let on_time: Vec<Outcome> = first_outcomes(parts, due).map(|(_, outcome)| outcome).collect();
-        // Two editions may divide their points differently.
-        score.points = points_until(&outcomes, Timestamp::MAX).min(score.max_points);
-        score.points_on_time = points_until(&on_time, due).min(score.max_points);
+        // The steps of two editions don't add up, or an extra one would hide a wrong answer.
+        let in_best_edition = |outcomes: &[Outcome], due| {
+            let sums = parts.iter().map(|part| part.scaled(part.sum_until(outcomes, due)));
+            sums.max().unwrap_or(0)
+        };
+        score.points = in_best_edition(&outcomes, Timestamp::MAX);
+        score.points_on_time = in_best_edition(&on_time, due);
         score.chosen_attempt = None;
         if !sources.is_empty() {
             score.counting_parts = sources;
@@ -201,8 +230,8 @@ fn group_into_attempts<'a>(parts: &[&'a AttemptPart], due: Timestamp, now: Times
 
         let attempt = &mut attempts[number];
         attempt.began = attempt.began.or(part.work_began);
-        attempt.points_on_time = attempt.points_on_time.max(part.points_until(due));
-        let points = part.points_until(now);
+        attempt.points_on_time = attempt.points_on_time.max(part.scaled(part.points_until(due)));
+        let points = part.scaled(part.points_until(now));
         if points >= attempt.points {
             attempt.part = index;
             attempt.points = points;

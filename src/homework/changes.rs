@@ -27,20 +27,26 @@ pub(super) fn flags(choice: &Choice, script: &Script, pairs: &[Pair], played: &R
     flags
 }
 
-/// The teacher may only have corrected the question, and would then expect the main edition's answer to count.
-fn kept_answer_flag(choice: &Choice, script: &Script, played: &ReplayedHandIn) -> Option<Flag> {
+/// The steps of the answered questions for which the main edition has another wording and another answer, so that the
+/// answer of the played edition counts.
+pub(super) fn questions_with_kept_answers(choice: &Choice, script: &Script, played: &ReplayedHandIn) -> Vec<usize> {
     if !choice.is_teachers_other_edition() {
-        return None;
+        return Vec::new();
     }
     let main = choice.main.script_for(played);
-    let pairs = Outline::of(main).pair_questions(&Outline::of(script));
-    let pair = pairs.iter().find(|pair| {
+    let mut pairs = Outline::of(main).pair_questions(&Outline::of(script));
+    pairs.retain(|pair| {
         !pair.is_doubtful && pair.asks_something_else(main, script) && first_answer(script, pair.theirs).is_some()
-    })?;
+    });
+    pairs.iter().map(|pair| pair.theirs).collect()
+}
 
+/// The teacher may only have corrected the question, and would then expect the main edition's answer to count.
+fn kept_answer_flag(choice: &Choice, script: &Script, played: &ReplayedHandIn) -> Option<Flag> {
+    let question = *questions_with_kept_answers(choice, script, played).first()?;
     let why = format!(
         "{} has another wording and another answer in {}, so the answer in {} counts. If that one is wrong, correct it there",
-        describe_step(script, pair.theirs),
+        describe_step(script, question),
         choice.main.file_name(),
         choice.edition.file_name(),
     );

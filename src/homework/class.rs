@@ -1,6 +1,6 @@
 //! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::vocabulary::text::joined;
 use replab_report::learner::QuestionReport;
@@ -9,8 +9,8 @@ use replab_scenario::course::DueDate;
 use crate::assignment::Assignment;
 use crate::evaluation::EditionSummary;
 use crate::{
-    FlagKind, GradedFile, Grades, GradingRules, LessonResults, Lessons, QuestionResults, SkippedFile, Student, scores,
-    students,
+    Flag, FlagKind, GradedFile, Grades, GradingRules, LessonResults, Lessons, QuestionResults, SkippedFile, Student,
+    scores, students,
 };
 
 /// A flag names at most so many other files.
@@ -23,7 +23,7 @@ impl Grades {
         flag_identical_recordings(&mut files);
         let mut lessons = columns(lessons, &files);
         for lesson in &lessons {
-            flag_other_editions(&mut files, lesson);
+            handle_other_editions(&mut files, lesson, rules);
         }
 
         let mut students = students::collect(files, &skipped, &rules.enrolled);
@@ -39,12 +39,27 @@ impl Grades {
         Self {
             replab_grades: 1,
             attempt: rules.attempt,
+            scale_editions: rules.scales_editions,
             max_points: lessons.iter().map(|lesson| lesson.max_points).sum(),
             max_points_assigned: assigned.map(|lesson| lesson.max_points).sum(),
             lessons,
             students,
             skipped,
         }
+    }
+
+    /// A note that names the option for scaling, if a lesson was played in editions with different maxima without it.
+    pub fn describe_unscaled_editions(&self) -> Option<String> {
+        let hand_ins = self.students.iter().flat_map(|student| &student.hand_ins);
+        let scalable = hand_ins.filter(|hand_in| hand_in.is_scalable);
+        let lessons: BTreeSet<&String> = scalable.filter_map(|hand_in| hand_in.lesson.as_ref()).collect();
+        (!self.scale_editions && !lessons.is_empty()).then(|| {
+            format!(
+                "the class has played editions of {} with different maximum points, so some students can't reach full \
+                 marks. Pass --scale-editions to scale each student's points to the highest maximum",
+                joined(lessons, ", ")
+            )
+        })
     }
 }
 
@@ -118,20 +133,29 @@ fn score_lesson(column: &LessonResults, students: &mut [Student], rules: &Gradin
     }
 }
 
-/// Flags the hand-ins whose edition has a lower maximum than the lesson's column.
-fn flag_other_editions(files: &mut [GradedFile], column: &LessonResults) {
+/// Flags the hand-ins whose edition has a lower maximum than the lesson's column, and scales them if that is asked for.
+/// A built-in lesson that stands in for the teacher's is never scaled, because it lacks some of the work.
+fn handle_other_editions(files: &mut [GradedFile], column: &LessonResults, rules: &GradingRules) {
     let maximum = column.max_points;
     for file in files {
-        if file.result.lesson.as_ref() == Some(&column.lesson)
-            && let Some(learner) = &file.result.learner
-            && learner.max_points != maximum
-        {
-            let why = format!(
-                "in this student's edition, the lesson's maximum is {}, not {maximum}; you may want to scale the points",
-                learner.max_points
-            );
-            file.add_flag(FlagKind::OtherEdition, why);
+        let own = file.result.part.max_points;
+        if file.result.lesson.as_ref() != Some(&column.lesson) || own == maximum {
+            continue;
         }
+
+        file.result.is_scalable = !file.is_substitute && own > 0;
+        let is_scaled = file.result.is_scalable && rules.scales_editions;
+        file.result.part.scaled_max_points = is_scaled.then_some(maximum);
+        let advice = match (file.result.is_scalable, is_scaled) {
+            (true, true) => "the points are scaled",
+            (true, false) => "--scale-editions scales the points",
+            (false, _) => "you may want to scale the points",
+        };
+        let why = format!("in this student's edition, the lesson's maximum is {own}, not {maximum}; {advice}");
+        file.result.flags.push(Flag {
+            needs_attention: !is_scaled,
+            ..Flag::new(FlagKind::OtherEdition, why)
+        });
     }
 }
 

@@ -17,6 +17,7 @@ use crate::{Flag, ReplayedHandIn, changes};
 
 pub(super) struct Evaluation {
     pub learner: LearnerReport,
+    pub steps: Vec<GradedStep>,
     pub outcomes: Vec<Outcome>,
     pub outline: Outline,
     /// The position in the main edition of each of the report's questions.
@@ -69,10 +70,11 @@ impl Choice<'_> {
         let questions = questions.map(|(at, question)| (GradedStep::Question(*at), question.effort.points));
         let tasks = main.task_positions(&outline).into_iter().zip(&learner.tasks);
         let tasks = tasks.map(|(at, task)| (GradedStep::Task(at), task.effort.points));
+        let graded: Vec<(GradedStep, u32)> = questions.chain(tasks).collect();
 
         let unchanged = main.certain_pairs(&outline);
         let mut outcomes = Vec::new();
-        for (at, (step, points)) in outline.steps().zip(questions.chain(tasks)) {
+        for (at, &(step, points)) in outline.steps().zip(&graded) {
             if let Some(pair) = pairs.iter().find(|pair| pair.ours == at)
                 && let Some(decision) = played.decisions.get(&pair.theirs)
             {
@@ -80,6 +82,7 @@ impl Choice<'_> {
                     step,
                     edition_step: at,
                     points,
+                    choice: script.learner.steps.get(&at).and_then(|record| record.first_answer),
                     at: played.time_of(decision.at),
                     is_carried: decision.is_carried,
                     is_doubtful: pair.is_doubtful,
@@ -92,8 +95,9 @@ impl Choice<'_> {
             summary: self.summary(&learner),
             is_same_work: !self.is_substitute && self.edition.has_work_of(played),
             flags: changes::flags(self, &script, &pairs, played),
-            regrade: self.regrade(&learner, played),
+            regrade: self.regrade(&script, &learner, played),
             learner,
+            steps: graded.iter().map(|(step, _)| *step).collect(),
             outcomes,
             outline,
             question_positions,
@@ -101,7 +105,7 @@ impl Choice<'_> {
     }
 
     /// Compares a hand-in's results with those that its own edition would give it.
-    fn regrade(&self, corrected: &LearnerReport, played: &ReplayedHandIn) -> Regrade {
+    fn regrade(&self, script: &Script, corrected: &LearnerReport, played: &ReplayedHandIn) -> Regrade {
         if !self.is_teachers_other_edition() {
             return Regrade::default();
         }
@@ -109,7 +113,9 @@ impl Choice<'_> {
             main: self.edition,
             ..*self
         };
-        Regrade::between(&as_played.evaluate(played).learner, corrected)
+        let kept = changes::questions_with_kept_answers(self, script, played);
+        let kept = kept.iter().map(|at| script.steps[*at].name.clone()).collect();
+        Regrade::between(&as_played.evaluate(played).learner, corrected, kept)
     }
 
     fn summary(&self, learner: &LearnerReport) -> EditionSummary {

@@ -17,6 +17,8 @@ pub struct GradedFile {
     pub(super) submitter: Option<Submitter>,
     pub(super) identity: Vec<u8>,
     pub(super) edition: EditionSummary,
+    /// Whether the student played a built-in lesson in place of the teacher's version of it.
+    pub(super) is_substitute: bool,
     pub result: GradedHandIn,
 }
 
@@ -63,6 +65,7 @@ impl GradedFile {
             submitter: Submitter::from_path(&file),
             identity: played.identity.clone(),
             edition: EditionSummary::default(),
+            is_substitute: false,
             result: GradedHandIn {
                 file,
                 started: played.started.map(|at| at.to_string()).unwrap_or_default(),
@@ -76,6 +79,7 @@ impl GradedFile {
     fn evaluate(&mut self, choice: &Choice, played: &ReplayedHandIn) {
         let evaluation = choice.evaluate(played);
         self.edition = evaluation.summary;
+        self.is_substitute = choice.is_substitute;
 
         let result = &mut self.result;
         result.lesson = Some(choice.name().to_owned());
@@ -83,6 +87,7 @@ impl GradedFile {
         result.regrade = evaluation.regrade;
         result.outline = evaluation.outline;
         result.question_positions = evaluation.question_positions;
+        result.part.steps = evaluation.steps;
         result.part.outcomes = evaluation.outcomes;
         result.part.is_same_work = evaluation.is_same_work;
         result.part.max_points = evaluation.learner.max_points;

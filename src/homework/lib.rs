@@ -44,6 +44,9 @@ pub struct Grades {
     pub replab_grades: u32,
     /// Which of a student's hand-ins for one lesson counts.
     pub attempt: AttemptRule,
+    /// Whether the students' points are scaled from their editions to each lesson's maximum.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub scale_editions: bool,
     /// The sum over the lessons.
     pub max_points: u32,
     /// The sum over the assigned lessons.
@@ -215,6 +218,9 @@ pub struct GradedHandIn {
     question_positions: Vec<usize>,
     #[serde(skip)]
     regrade: merged_files::Regrade,
+    /// Whether its edition has a lower maximum than a classmate's, which scaling would make up for.
+    #[serde(skip)]
+    is_scalable: bool,
 }
 
 impl GradedHandIn {

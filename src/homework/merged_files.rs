@@ -14,15 +14,18 @@ pub(super) struct Regrade {
     gained_points: i64,
     /// The questions whose answer was right by one edition, and wrong by the other.
     questions: Vec<String>,
+    /// The questions that were judged by the answer of the other edition nevertheless.
+    kept_questions: Vec<String>,
 }
 
 impl Regrade {
-    pub fn between(as_played: &LearnerReport, corrected: &LearnerReport) -> Self {
+    pub fn between(as_played: &LearnerReport, corrected: &LearnerReport, kept_questions: Vec<String>) -> Self {
         let pairs = as_played.questions.iter().zip(&corrected.questions);
         let changed = pairs.filter(|(before, after)| before.right != after.right);
         Self {
             gained_points: i64::from(corrected.points) - i64::from(as_played.points),
             questions: changed.map(|(_, after)| after.question.clone()).collect(),
+            kept_questions,
         }
     }
 }
@@ -43,8 +46,20 @@ impl Lessons {
                 continue;
             }
 
+            let hand_ins = grades.students.iter().flat_map(|student| &student.hand_ins);
+            let of_lesson = hand_ins.filter(|hand_in| hand_in.lesson.as_ref() == Some(&lesson.name));
+            let kept: BTreeSet<&String> = of_lesson.flat_map(|hand_in| &hand_in.regrade.kept_questions).collect();
+            let exception = if kept.is_empty() {
+                String::new()
+            } else {
+                format!(
+                    ", except for {}, where the answer that was played counts",
+                    quoted(&kept)
+                )
+            };
+
             notes.push(format!(
-                "{} are graded as one lesson, with the answers and points of {}. {}",
+                "{} are graded as one lesson, with the answers and points of {}{exception}. {}",
                 joined(lesson.file_names(), " and "),
                 lesson.main().file_name(),
                 effect.unwrap_or_else(|| "No student gains or loses points by that.".to_owned())
@@ -65,10 +80,7 @@ fn describe_effect(regrades: &[&Regrade]) -> Option<String> {
 
     let mut text = String::new();
     if !questions.is_empty() {
-        let quoted = questions
-            .iter()
-            .map(|question| format!("\"{}\"", clip_chars(question, 60)));
-        text = format!("That changes the right answer to {}. ", joined(quoted, ", "));
+        text = format!("That changes the right answer to {}. ", quoted(&questions));
     }
     text += &format!(
         "{} {} points, and {losing} {} points. The first file after --lesson counts.",
@@ -77,4 +89,11 @@ fn describe_effect(regrades: &[&Regrade]) -> Option<String> {
         singular_or_plural(losing, "loses", "lose"),
     );
     Some(text)
+}
+
+fn quoted(questions: &BTreeSet<&String>) -> String {
+    let each = questions
+        .iter()
+        .map(|question| format!("\"{}\"", clip_chars(question, 60)));
+    joined(each, ", ")
 }

@@ -51,22 +51,28 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// Whether both the question's text and its answer differ, so that it probably asks something else.
+    /// Whether both the question's text and its answer differ, so that it probably asks something else. Another
+    /// article doesn't make another text.
     pub fn asks_something_else(&self, ours: &Script, theirs: &Script) -> bool {
         let questions = ours
             .question_at_step(self.ours)
             .zip(theirs.question_at_step(self.theirs));
         questions.is_some_and(|(ours, theirs)| {
-            let has_same_text = letters_and_digits(&ours.text) == letters_and_digits(&theirs.text);
+            let has_same_text = without_articles(&ours.text) == without_articles(&theirs.text);
             let has_same_answer = self.choices.get(theirs.answer) == Some(&Some(ours.answer));
             !has_same_text && !has_same_answer
         })
     }
 
+    /// Our number for their choice.
+    pub fn our_choice(&self, theirs: usize) -> Option<usize> {
+        *self.choices.get(theirs)?
+    }
+
     /// Their result, with our number for the choice.
     pub fn translate(&self, record: StepRecord) -> StepRecord {
         StepRecord {
-            first_answer: record.first_answer.and_then(|choice| *self.choices.get(choice)?),
+            first_answer: record.first_answer.and_then(|choice| self.our_choice(choice)),
             ..record
         }
     }
@@ -297,6 +303,13 @@ impl Goal {
 
 fn letters_and_digits(text: &str) -> String {
     text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
+}
+
+fn without_articles(text: &str) -> String {
+    let words = text.split_whitespace().map(letters_and_digits);
+    words
+        .filter(|word| !["a", "an", "the"].contains(&word.as_str()))
+        .collect()
 }
 
 /// Our choice for each of theirs. Choices pair up by their text, else by its letters and digits, and the rest in order.

@@ -5,6 +5,7 @@ use replab_model::vocabulary::text::joined;
 use replab_scenario::course::AttemptRule;
 
 use crate::attempts::Outcome;
+use crate::pairing::{Outline, Pair};
 use crate::{Flag, FlagKind, GradedHandIn, LessonScore, Score, Student, attempts};
 
 /// None if the student has no hand-in for this lesson.
@@ -69,7 +70,10 @@ fn check_carried_results(hand_ins: &mut [&mut GradedHandIn]) {
         }
 
         match earlier.iter_mut().rfind(|other| confirms(other, resumed)) {
-            Some(source) => source.excuse_damage(),
+            Some(source) => {
+                source.excuse_damage();
+                keep_grades_of_answers(source, resumed);
+            }
             None => resumed.flags.push(Flag::new(
                 FlagKind::UnconfirmedResults,
                 "it resumes a lesson with results that no earlier hand-in shows: ask for the earlier file",
@@ -89,8 +93,11 @@ fn confirms(earlier: &GradedHandIn, resumed: &GradedHandIn) -> bool {
     let mut carried = resumed.part.outcomes.iter().filter(|outcome| outcome.is_carried);
     let shows_all = carried.all(|outcome| {
         let pair = pairs.iter().find(|pair| pair.ours == outcome.edition_step);
-        let source = pair.and_then(|pair| outcome_at(earlier, pair.theirs));
-        source.is_some_and(|source| source.points > 0 || outcome.points == 0)
+        pair.is_some_and(|pair| {
+            let source = outcome_at(earlier, pair.theirs);
+            source
+                .is_some_and(|source| source.points > 0 || outcome.points == 0 || is_same_answer(pair, source, outcome))
+        })
     });
 
     let drops_failure = resumed.outline.certain_pairs(&earlier.outline).iter().any(|pair| {
@@ -99,6 +106,34 @@ fn confirms(earlier: &GradedHandIn, resumed: &GradedHandIn) -> bool {
         has_failed && !outcome_at(resumed, pair.ours).is_some_and(|outcome| outcome.is_carried)
     });
     shows_all && !drops_failure
+}
+
+fn is_same_answer(pair: &Pair, earlier: &Outcome, carried: &Outcome) -> bool {
+    carried.choice.is_some() && earlier.choice.and_then(|choice| pair.our_choice(choice)) == carried.choice
+}
+
+/// A carried answer keeps the grade that it has where it was given, even if the later edition has another right answer.
+fn keep_grades_of_answers(earlier: &GradedHandIn, resumed: &mut GradedHandIn) {
+    let (Some(their_report), Some(report)) = (&earlier.learner, &mut resumed.learner) else {
+        return;
+    };
+    let number_of = |outline: &Outline, step| outline.steps().position(|at| at == step);
+
+    for pair in resumed.outline.pair_questions(&earlier.outline) {
+        let is_carried = |outcome: &&mut Outcome| outcome.edition_step == pair.ours && outcome.is_carried;
+        if let Some(carried) = resumed.part.outcomes.iter_mut().find(is_carried)
+            && let Some(source) = outcome_at(earlier, pair.theirs)
+            && is_same_answer(&pair, source, carried)
+            && let Some(theirs) = number_of(&earlier.outline, pair.theirs)
+            && let Some(ours) = number_of(&resumed.outline, pair.ours)
+        {
+            let question = &mut report.questions[ours];
+            question.right = their_report.questions[theirs].right;
+            question.effort.points = if question.right { question.effort.max_points } else { 0 };
+            report.points = report.points - carried.points + question.effort.points;
+            carried.points = question.effort.points;
+        }
+    }
 }
 
 fn outcome_at(hand_in: &GradedHandIn, edition_step: usize) -> Option<&Outcome> {

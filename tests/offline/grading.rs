@@ -4,6 +4,7 @@ mod changing_terms;
 mod corrections;
 mod drills;
 mod editions;
+mod mixed_editions;
 mod newer_files;
 mod random_terms;
 mod saved_tasks;
@@ -104,7 +105,9 @@ impl Desk {
     fn stdout(&self, args: &str) -> String {
         let output = self.run(args);
         let messages = String::from_utf8_lossy(&output.stderr);
-        let has_warning = messages.lines().any(|line| !line.contains(MERGED));
+        let has_warning = messages
+            .lines()
+            .any(|line| !line.contains(MERGED) && !line.contains("--scale-editions"));
         assert!(output.status.success() && !has_warning, "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }

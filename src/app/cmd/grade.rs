@@ -51,6 +51,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let has_hand_ins = !files.is_empty();
     let rules = GradingRules {
         attempt: args.attempt.or(course.attempt).unwrap_or(args.default_attempt),
+        scales_editions: args.scale_editions,
         extensions,
         enrolled: found.seats.into_iter().collect(),
     };
@@ -63,6 +64,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     }
 
     for note in lessons.describe_merged_files(&grades) {
+        print_message(&note)?;
+    }
+    if let Some(note) = grades.describe_unscaled_editions() {
         print_message(&note)?;
     }
     warn_of_impossible_offsets(&course)?;

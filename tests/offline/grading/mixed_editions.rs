@@ -1,0 +1,135 @@
+//! A class that has played several editions of one lesson gets fair points.
+
+use replab_model::lessons::script::Script;
+use replab_scenario::{SHIPPED, released};
+
+use super::*;
+
+/// A lesson with these questions, whose right answer is the first.
+fn quiz(questions: &[&str]) -> String {
+    let ask = |text| format!("[[step]]\nask = \"{text}\"\nchoices = [\"yes\", \"no\"]\nanswer = 1\nwhy = \"So.\"\n");
+    let steps: String = questions.iter().map(ask).collect();
+    format!("title = \"Quiz\"\nsummary = \"A quiz about the standbys of a primary.\"\n{steps}")
+}
+
+fn answered(text: &str, choices: &[usize]) -> Lab {
+    let mut lab = Lab::of_file(text, true);
+    for choice in choices {
+        lab.keys(&[Playback::Answer(*choice), Playback::Next]);
+    }
+    lab
+}
+
+const BOTH: &str = " --lesson hw.toml old.toml";
+const QUESTIONS: [&str; 3] = ["Is p the primary?", "Is s1 the standby?", "Is the standby behind?"];
+
+fn points(desk: &Desk, options: &str) -> Vec<u64> {
+    let output = desk.run(&format!("grade in --json{BOTH}{options}"));
+    let grades: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let students = grades["students"].as_array().unwrap().iter();
+    students.map(|student| student["points"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn full_marks_stay_full_marks_if_the_editions_are_scaled() {
+    let old = quiz(&QUESTIONS[..2]);
+    let new = quiz(&QUESTIONS);
+    let desk = Desk::new(&[
+        ("a", hand_in("A", 1, &answered(&old, &[0, 0]))),
+        ("b", hand_in("B", 2, &answered(&old, &[0, 1]))),
+        ("c", hand_in("C", 3, &answered(&new, &[0, 0, 1]))),
+    ]);
+    desk.write("old.toml", &old);
+    desk.write("hw.toml", &new);
+
+    for rule in ["first", "last", "best", "highest", "first-answer"] {
+        assert_eq!(points(&desk, &format!(" --attempt {rule}")), [2, 1, 2]);
+        assert_eq!(points(&desk, &format!(" --attempt {rule} --scale-editions")), [3, 2, 2]);
+    }
+
+    for (option, first_row, names_option) in [("", ",2\r", true), (" --scale-editions", ",3\r", false)] {
+        let output = desk.run(&format!("grade in --quiet --gradebook points.csv{BOTH}{option}"));
+        let gradebook = fs::read_to_string(desk.path().join("points.csv")).unwrap();
+        assert!(
+            gradebook.split('\n').nth(1).unwrap().ends_with(first_row),
+            "{gradebook}"
+        );
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(messages.contains("--scale-editions"), names_option, "{messages}");
+    }
+}
+
+#[test]
+fn the_steps_of_two_editions_do_not_add_up_to_hide_a_wrong_answer() {
+    let old = quiz(&QUESTIONS);
+    let task =
+        "[[step]]\ntask = \"Freeze s1.\"\ngoal = \"state(s1) = frozen\"\n[[step]]\nsolution = 1\ndo = \"freeze s1\"\n";
+    let new = quiz(&QUESTIONS[..2]) + task;
+    let mut later = answered(&new, &[1, 0]);
+    later.frozen("s1");
+    let desk = Desk::new(&[
+        ("a", hand_in("A", 1, &answered(&old, &[1, 0, 0]))),
+        ("b", hand_in("A", 2, &later)),
+    ]);
+    desk.write("old.toml", &old);
+    desk.write("hw.toml", &new);
+    assert_eq!(points(&desk, " --attempt first-answer"), [2]);
+}
+
+/// The student's first part was played with a wrong answer key, and the second with the right one.
+#[test]
+fn a_carried_answer_has_one_grade_and_raises_no_suspicion() {
+    let desk = Desk::with_released(&[
+        "535975fd/homework/in/part-1.replab",
+        "535975fd/homework/in/part-2.replab",
+    ]);
+    desk.write("old.toml", &read_released("535975fd/homework/earlier/01-basics.toml"));
+    let corrected = read_released("535975fd/homework/teacher/01-basics.toml");
+
+    for (wording, is_right) in [("to the standby?", true), ("to a running standby?", false)] {
+        desk.write("hw.toml", &edited(&corrected, "to a standby?", wording));
+        let output = desk.run(&format!("grade in --json{BOTH}"));
+        let grades: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let student = &grades["students"][0];
+        for hand_in in student["hand_ins"].as_array().unwrap() {
+            assert!(!urgent_flags(hand_in).contains(&"unconfirmed_results"), "{wording}");
+            assert_eq!(hand_in["learner"]["questions"][1]["right"], is_right, "{wording}");
+        }
+        assert_eq!(student["points"], 9 + u32::from(is_right));
+        assert_eq!(grades["lessons"][0]["questions"][0]["wrong"], u32::from(!is_right));
+        let notes = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(notes.contains("except for"), !is_right, "{notes}");
+    }
+}
+
+/// A student's own screen grades each hand-in alone, so a built-in lesson must not change a carried answer's grade.
+#[test]
+fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
+    let with_bookmarks = ["901b8b00", "02284adf", "535975fd", "a266514c"];
+    let lessons = released::lessons().iter();
+    for lesson in lessons.filter(|lesson| with_bookmarks.contains(&lesson.release)) {
+        let Some((name, text)) = SHIPPED.iter().find(|(name, _)| *name == lesson.name) else {
+            continue;
+        };
+        let mut old: Script = replab_scenario::parse(name, &lesson.text).unwrap().script;
+        let today = replab_scenario::parse(name, text).unwrap().script;
+        for at in 0..old.steps.len() {
+            if let Some(answer) = old.question_at_step(at).map(|question| question.answer) {
+                old.learner.steps.entry(at).or_default().first_answer = Some(answer);
+            }
+        }
+
+        let saved = replab_homework::SavedAttempt::new(old.bookmark("lab"), Some(&old));
+        for result in saved
+            .bookmark_for(&today)
+            .map_or(Vec::new(), |bookmark| bookmark.results)
+        {
+            let answer = today.question_at_step(result.step).map(|question| question.answer);
+            assert_eq!(
+                result.record.first_answer, answer,
+                "{} {name}: {}",
+                lesson.release, result.name
+            );
+        }
+    }
+}
