@@ -39,7 +39,7 @@ pub const DATABASE: &str = "lab";
 /// A database that every server has.
 pub const MAINTENANCE_DATABASE: &str = "postgres";
 /// `application_name` of the control connection.
-pub const CONTROL_NAME: &str = "replab control";
+pub const CONTROL_NAME: &str = replab_model::cluster::log::own_logins::CONTROL_NAME;
 
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///

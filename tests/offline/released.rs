@@ -258,7 +258,7 @@ fn json_has_its_fields() {
     for (name, value) in [
         ("report", report("23-split-brain")),
         ("report", report("31-one-database-per-region")),
-        ("report", report("32-chatty-protocols")),
+        ("report", report("../released/a266514c/lesson-32")),
         ("report", report("format-2/sandbox-patroni")),
         ("report", report("36-what-the-archive-lacks")),
         (

@@ -288,7 +288,7 @@ quantities! {
     "unexpected_rows" Lab Count "rows that no client tried to write: #" "writer rows on the primary that no client tried to write, at the last verify" => |m| count_or_unknown(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
     "elections_safe" Lab Text "elections safe: #" "yes until an election goes ahead with too few responses, or a standby is promoted while it lags or the primary is running; then no" => |m| yes_no_value(m.unsafe_election.is_none());
     "only_here" Node Count "rows that only @ has: #" "rows that this primary had and the other primary didn't, at the last verify" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
-    "log" Node Lines "@ logged: #" "the node's log lines since the lesson's last action started; compare with ~ (a line contains the text) or !~ (no line does)" => words::log_since_last_action;
+    "log" Node Lines "@ logged: #" "the node's log lines since the lesson's last action started, without the lab's own successful logins; compare with ~ (a line contains the text) or !~ (no line does)" => words::log_since_last_action;
     "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text_or_unknown(s.state_label());
     "session_value" Session Text "session @ got: #" "the first column of the first row of the session's last statement" => |s| text_or_unknown(s.result.as_ref().and_then(first_value));
     "session_rows" Session Count "rows that session @ got: #" "how many rows the session's last statement returned" => |s| count_or_unknown(s.result.as_ref().map(row_count));

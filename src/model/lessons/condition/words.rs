@@ -3,6 +3,7 @@
 use crate::cluster::archive::ArchiveMode;
 use crate::cluster::archive::archiver::{ArchiverState, WalSource};
 use crate::cluster::command::closest_spelling;
+use crate::cluster::log::own_logins::without_own_logins;
 use crate::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
 use crate::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
 use crate::vocabulary::terms::{CommitLevel, SyncState, WalStatus};
@@ -122,7 +123,8 @@ pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needl
     }
 }
 
-/// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays.
+/// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays. The lab's
+/// own logins don't count.
 pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue {
     let since = model
         .shared
@@ -130,7 +132,8 @@ pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue 
         .as_ref()
         .map(|s| s.action_started_at)
         .unwrap_or_default();
-    let recent = node.logs.iter().filter(|logged| logged.at >= since);
+    let lines = without_own_logins(node.logs.iter(), model.shared.now).into_iter();
+    let recent = lines.filter(|logged| logged.at >= since);
     QuantityValue::Lines(recent.map(format_log_line).collect())
 }
 
