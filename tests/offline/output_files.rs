@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -202,6 +202,44 @@ fn exporting_a_scenario_again_keeps_each_narration() {
         assert_eq!(read(backup), narrated);
         assert_ne!(read("hw.toml"), narrated);
     }
+}
+
+#[test]
+fn a_scenario_is_exported_if_only_its_file_is_writable() {
+    let folder = Folder::new();
+    fs::write(
+        folder.path("try.replab"),
+        include_bytes!("../recordings/format-2/by-hand.replab"),
+    )
+    .unwrap();
+    fs::create_dir(folder.path("shared")).unwrap();
+    fs::write(folder.path("shared/hw.toml"), LESSON).unwrap();
+    let set_mode = |mode| fs::set_permissions(folder.path("shared"), fs::Permissions::from_mode(mode)).unwrap();
+    set_mode(0o555);
+
+    // Root needs this capability to write to any folder.
+    let is_root = fs::metadata(folder.path("shared")).unwrap().uid() == 0;
+    let prefix = if is_root {
+        "setpriv --bounding-set=-dac_override"
+    } else {
+        ""
+    };
+    let output = Command::new("sh")
+        .args([
+            "-c",
+            &format!("{prefix} \"$0\" export try.replab --scenario shared/hw.toml"),
+        ])
+        .arg(env!("CARGO_BIN_EXE_replab"))
+        .env("XDG_STATE_HOME", folder.path("state"))
+        .current_dir(folder.0.path())
+        .output()
+        .unwrap();
+    set_mode(0o755);
+
+    assert!(output.status.success(), "{output:?}");
+    let read = |name| fs::read_to_string(folder.path(name)).unwrap();
+    assert_eq!(read("state/replab/backups/hw.backup-1.toml"), LESSON);
+    assert_ne!(read("shared/hw.toml"), LESSON);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! commands.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
@@ -16,10 +17,10 @@ use replab_ui::view::Medium;
 use serde_json::json;
 
 use crate::app::cmd::replay::{self, Recording};
-use crate::app::files;
 use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
+use crate::app::{files, paths};
 use crate::cli::output_file::{self, FileKind};
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 
@@ -159,9 +160,26 @@ fn back_up_scenario(path: &Path, new_text: &str) -> Result<()> {
         path.to_owned()
     };
     let name = path.display();
-    let backup = files::move_to_backup(&file, "backup").wrap_err_with(|| format!("can't make a backup of {name}"))?;
-    print_message(&format!("the previous {name} was renamed to {}", backup.display()))?;
+    let message = match files::move_to_backup(&file, "backup") {
+        Ok(backup) => format!("the previous {name} was renamed to {}", backup.display()),
+        // The file itself may still be writable.
+        Err(why) if why.kind() == ErrorKind::PermissionDenied => {
+            let backup = copy_to_state_directory(&file).wrap_err_with(|| format!("can't make a backup of {name}"))?;
+            format!("the previous {name} was copied to {}", backup.display())
+        }
+        Err(why) => return Err(why).wrap_err_with(|| format!("can't make a backup of {name}")),
+    };
+    print_message(&message)?;
     Ok(())
+}
+
+/// Returns the path of the copy.
+fn copy_to_state_directory(file: &Path) -> Result<PathBuf> {
+    let folder = paths::xdg_base_dirs()?.state.join("backups");
+    fs::create_dir_all(&folder)?;
+    let copy = folder.join(file.file_name().unwrap_or_default());
+    fs::write(&copy, fs::read(file)?)?;
+    Ok(files::move_to_backup(&copy, "backup")?)
 }
 
 /// Writes a file, and prints its name. The path `-` means standard output.
