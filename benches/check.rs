@@ -69,6 +69,10 @@ async fn files(bench: &mut Bench) -> Run<()> {
             "[\"${x}\"],".repeat(100_000)
         ),
         format!("{head}[[step]]\nsay = \"{}\"\n", "\\u001b".repeat(150_000)),
+        format!(
+            "{head}[settings]\nsynchronous_standby_names = \"ANY 1 ({}s1)\"\n[[step]]\nsay = \"x\"\n",
+            numbered("n", ",", 100_000)
+        ),
         format!("{head}[[step]]\nsay = \"x\"\nhint = [{}]\n", "\"\",".repeat(300_000)),
     ];
     slowest(bench, "files at the limits", limits.into_iter());

@@ -216,3 +216,14 @@ fn schema_accepts_valid_and_rejects_invalid_files() {
         assert!(parse("x", &wrong).is_err(), "read: {wrong}");
     }
 }
+
+#[test]
+fn the_names_of_a_very_long_rule_are_counted_and_not_all_described() {
+    let names: Vec<String> = (0..100_000).map(|n| format!("n{n}")).collect();
+    let text = format!(
+        "title = 'T'\nsummary = 'S'\nsettings.synchronous_standby_names = 'ANY 1 ({})'\nstep = [{{ say = 'x' }}]",
+        names.join(",")
+    );
+    let reported = replab_scenario::check("test", &text);
+    assert_eq!(reported.shown.len() + reported.omitted_count, names.len());
+}

@@ -1,6 +1,6 @@
 //! Warns of a synchronous rule that lists a standby which the lesson never has. PostgreSQL accepts any name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use replab_model::NodeName;
 use replab_model::cluster::command::Command;
@@ -23,14 +23,21 @@ pub(super) fn check(
     steps: &[SpannedStep],
     nodes: &BTreeSet<NodeName>,
 ) {
-    let mut known = header.extra_standby_names.clone();
-    known.push("*".to_owned());
-    known.extend(nodes.iter().map(NodeName::to_string));
-    known.extend(header.topology.subscriptions.iter().map(Subscription::name));
+    let mut names = header.extra_standby_names.clone();
+    names.push("*".to_owned());
+    names.extend(nodes.iter().map(NodeName::to_string));
+    names.extend(header.topology.subscriptions.iter().map(Subscription::name));
+    let mut known: HashSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
 
     for (rule, span) in rules_in(header, steps) {
         for name in rule.names() {
-            if known.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+            // One warning for each name is enough.
+            if !known.insert(name.to_ascii_lowercase()) {
+                continue;
+            }
+            // Finding the name in a long rule takes time.
+            if reader.has_omitted_diagnostics() {
+                reader.count_omitted_diagnostic();
                 continue;
             }
 
@@ -41,8 +48,6 @@ pub(super) fn check(
                 advise_on_unknown_node(name, nodes.iter().map(NodeName::as_str)),
             );
             reader.warning(reader.span_of_word_within(&span, name), message);
-            // One warning for each name is enough.
-            known.push(name.clone());
         }
     }
 }
