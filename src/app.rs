@@ -366,7 +366,11 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
         hand_in = hand_ins.start(&mut spec, &common.open_course()?)?;
     }
 
-    let outcome = Box::pin(find_runtime_and_run_lab(common, spec, mode)).await;
+    let mode = RunMode {
+        hands_in_automatically: hand_in.is_some(),
+        ..mode.clone()
+    };
+    let outcome = Box::pin(find_runtime_and_run_lab(common, spec, &mode)).await;
     let handed_in = hand_in.map(OpenHandIn::finish).transpose();
     let outcome = outcome?;
     handed_in?;

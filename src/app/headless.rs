@@ -50,6 +50,8 @@ pub struct RunMode {
     pub agenda: Option<Agenda>,
     /// Whether the next lesson is that of the core path.
     pub on_core_path: bool,
+    /// Whether the lesson's hand-in reaches the teacher by itself.
+    pub hands_in_automatically: bool,
     /// The viewers and the teacher's list, which persist across labs.
     pub classroom: Classroom,
 }

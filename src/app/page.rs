@@ -13,6 +13,7 @@ use replab_model::cluster::messages::Msg;
 use replab_model::{Lab, Stamp, update};
 use replab_recording::RecordingIndex;
 use replab_report::markup::Markup;
+use replab_scenario::course::BUILT_IN;
 use replab_ui::Shade;
 
 mod capture;
@@ -105,7 +106,7 @@ fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
 
 /// The sentence that says how to play the shipped lesson after this one, in markdown.
 fn describe_next_shipped_lesson(name: &str) -> Option<String> {
-    let next = replab_scenario::course::BUILT_IN.next_after(name, false)?;
+    let next = BUILT_IN.next_after(name, BUILT_IN.is_core_lesson(name))?;
     Some(format!(
         "Next lesson: **{}**. Play it with `replab play {:02}`.",
         replab_scenario::load(&next.source).ok()?.script.title,

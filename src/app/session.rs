@@ -355,7 +355,7 @@ impl LabSession {
             && let Some(notes) = &mut notes
         {
             let script = self.lab.shared.script.as_ref();
-            let vote = script.and_then(|script| class.describe_votes(script, true));
+            let vote = script.and_then(|script| class.describe_votes(script));
             notes.audience = std::iter::once(class.attendance_summary())
                 .chain(vote)
                 .chain(class.teacher_overview_lines())

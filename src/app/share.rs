@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use audience::Audience;
 use broadcast::Broadcast;
+pub(super) use pair::JoinedClass;
 use pair::PairReporter;
 use replab_model::cluster::command::Command;
 use replab_model::lessons::script::Script;
@@ -52,17 +53,30 @@ impl Classroom {
             return Ok(None);
         }
 
-        if let Some(address) = &common.join {
-            let pair = PairReporter::join(address).await?;
-            lock_ignoring_poison(&self.0).pair = Some(pair);
-        }
-
+        self.join_class(common).await?;
         let message = match &common.share {
             Some(address) => Some(self.set_sharing_address(address)?),
             None => None,
         };
         lock_ignoring_poison(&self.0).started = true;
         Ok(message)
+    }
+
+    /// Applies `--join`, unless the class has been joined already. The error says why it can't be reached.
+    pub async fn join_class(&self, common: &GlobalOptions) -> Result<(), String> {
+        let has_joined = lock_ignoring_poison(&self.0).pair.is_some();
+        if let Some(address) = &common.join
+            && !has_joined
+        {
+            let pair = PairReporter::join(address).await?;
+            lock_ignoring_poison(&self.0).pair = Some(pair);
+        }
+        Ok(())
+    }
+
+    /// What the teacher last said about the class. None unless one has been joined.
+    pub(super) fn joined_class(&self, course: &Course) -> Option<JoinedClass> {
+        Some(lock_ignoring_poison(&self.0).pair.as_ref()?.joined_class(course))
     }
 
     /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for

@@ -14,6 +14,7 @@ use super::{LabOutcome, NextScreen, open_labs_in_sequence, setup, signals, termi
 use crate::cli::{CleanArgs, EarlyExit, GlobalOptions, exit};
 
 mod docker_choice;
+mod joined_class;
 mod lessons;
 mod menu;
 mod points;
@@ -33,6 +34,7 @@ pub(super) async fn run(common: &GlobalOptions, classroom: &Classroom) -> Result
             ..common.clone()
         };
         let mut menu = menu::build(common, std::mem::take(&mut notices)).await?;
+        joined_class::add_to_menu(&mut menu, common, classroom).await?;
         if let Some(substitute) = &substitute {
             menu.home.insert(0, substitute.entry.clone());
         }

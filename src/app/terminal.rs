@@ -101,6 +101,7 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
     if let Some(script) = lab.shared.lesson() {
         if script.hand_in.is_some() {
             view.attempt_rule = Some(describe_attempt_rule(course));
+            view.hands_in_automatically = mode.hands_in_automatically;
         }
         if mode.class.is_none() {
             view.ending_stage = course.stage_ending_with(&script.name).map(|stage| stage.title.clone());

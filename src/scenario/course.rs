@@ -204,15 +204,16 @@ impl Course {
     }
 
     /// What [`crate::load`] takes for a lesson that the user named. Fails for a number that a course in a folder
-    /// doesn't have.
+    /// doesn't have, unless it extends the built-in course, and that has it.
     pub fn resolve(&self, name: &str) -> Result<String, LoadError> {
         let Some(dir) = &self.dir else {
             return Ok(name.to_owned());
         };
 
+        let is_built_in = self.extends_built_in && BUILT_IN.find(name).is_some();
         match self.find(name) {
             Some(lesson) => Ok(lesson.source.clone()),
-            None if name.parse::<u32>().is_ok() => Err(LoadError::NotInCourse {
+            None if name.parse::<u32>().is_ok() && !is_built_in => Err(LoadError::NotInCourse {
                 name: name.to_owned(),
                 dir: dir.display().to_string(),
             }),

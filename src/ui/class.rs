@@ -3,18 +3,13 @@
 use std::collections::BTreeMap;
 
 use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
-use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, singular_or_plural};
+use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined, singular_or_plural};
 use replab_scenario::markdown::plain_text;
 use serde::{Deserialize, Serialize};
-
-use crate::text::prose;
 
 pub mod agenda;
 pub mod notes;
 pub(crate) mod presenter;
-
-/// The columns of a choice in the one-line result of a vote.
-const CHOICE_WIDTH: usize = 30;
 
 /// Where a lesson stands in a class.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,22 +178,14 @@ impl ClassStatus {
         Some((poll, is_answer_shown))
     }
 
-    /// The votes of the current poll in a line. Before the answer it has only their total, so as not to sway the vote,
-    /// unless `always_by_choice` is set.
-    pub fn describe_votes(&self, script: &Script, always_by_choice: bool) -> Option<String> {
-        let (poll, is_answered) = self.current_poll(script)?;
+    /// The votes of the current poll by the numbers of the choices, in a line for the presenter's notes.
+    pub fn describe_votes(&self, script: &Script) -> Option<String> {
+        let (poll, _) = self.current_poll(script)?;
+        let choices = (1..).zip(poll.choices()).map(|(number, (_, votes, is_right))| {
+            format!("{votes} for choice {number}{}", if is_right { " ✔" } else { "" })
+        });
         let all = count_with_noun(poll.total() as u64, "vote");
-        if !is_answered && !always_by_choice {
-            return Some(format!("{all} so far"));
-        }
-
-        let mut choices = Vec::new();
-        for (text, votes, is_right) in poll.choices() {
-            let text = prose::clip(&plain_text(text), CHOICE_WIDTH);
-            let mark = if is_right { " ✔" } else { "" };
-            choices.push(format!("{votes} for “{text}”{mark}"));
-        }
-        Some(format!("{all}: {}", choices.join(", ")))
+        Some(format!("{all}: {}", joined(choices, ", ")))
     }
 
     /// How many follow, and how many are stuck.

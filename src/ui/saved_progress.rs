@@ -1,6 +1,11 @@
 //! Tells the learner how much of a lesson is saved, when they quit it and when they reach its end.
 
+use replab_model::Stamp;
 use replab_model::lessons::script::{Script, StepKind};
+use replab_model::vocabulary::text::count_with_noun;
+use replab_report::learner::LearnerReport;
+
+use crate::view::View;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SavedProgress {
@@ -51,5 +56,17 @@ pub(crate) fn describe_resuming(script: &Script, step: usize) -> String {
     match script.chapter_of(step) {
         Some((_, name)) if step > 0 => format!("The lab will take you back to the chapter \"{name}\"."),
         _ => "The lesson continues from the top.".to_owned(),
+    }
+}
+
+impl View {
+    /// Says that a finished lesson has reached the teacher, and with how many points. None unless it has.
+    pub(crate) fn hand_in_receipt(&self, script: &Script) -> Option<String> {
+        if !self.hands_in_automatically || self.hand_in_error.is_some() || !script.is_over() {
+            return None;
+        }
+        let report = LearnerReport::from_script(script, Stamp(0));
+        let max_points = count_with_noun(report.max_points.into(), "point");
+        Some(format!("Handed in: {} of {max_points}.", report.points))
     }
 }

@@ -296,6 +296,8 @@ pub struct View {
     pub saved_progress: SavedProgress,
     /// Which attempt counts, in a sentence; None unless the lesson is handed in.
     pub attempt_rule: Option<String>,
+    /// Whether the hand-in reaches the teacher by itself, as in a hosted class.
+    pub hands_in_automatically: bool,
     /// Why the hand-in can't be written at the moment.
     pub hand_in_error: Option<String>,
     /// The lesson's step at which `y` last copied a command, and the index of that command.

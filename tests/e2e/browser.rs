@@ -91,7 +91,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         }
 
         browser.until_text(&format!("You answered 1 of {questions} questions correctly"));
-        browser.until_text("replab play 08");
+        browser.until_text("replab play 09");
         for (button, order) in [
             ("#back", texts.iter().rev().collect::<Vec<_>>()),
             ("#next", texts.iter().collect()),
@@ -246,6 +246,51 @@ fn open_pages_from_the_index(numbers: &[&str]) {
     }
 }
 
+#[lab_test(extended, without_docker)]
+fn page_down_leads_through_the_pages_of_the_course_text_by_text() {
+    if !has_chromium() {
+        return;
+    }
+    let env = TestEnv::prepared(Backend::Process);
+    let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
+    run(&env, &["course", "site", "--from", recordings, "03", "09", "11"]);
+    let mut browser = Browser::start((1280, 720));
+    browser.open(&url(&env, "site/09-first-n.html"));
+
+    for lesson in ["09", "11", "03"] {
+        let script = replab_scenario::load(lesson).unwrap().script;
+        browser.until_text(&script.title);
+        browser.until(PLAYS);
+        (0..6).for_each(|_| browser.press(">"));
+        for at in (0..script.steps.len()).filter(|at| script.steps[*at].is_text()) {
+            browser.until(&format!("{TEXT}.dataset.step == {at} && {STOPPED}"));
+            if script.page_number_of_step(at) == 2 {
+                browser.press("PageUp");
+                browser.until("$('clock').textContent.startsWith('Text 1 of')");
+                browser.press("n");
+            }
+            browser.press("PageDown");
+        }
+    }
+}
+
+#[lab_test(extended, without_docker)]
+fn the_page_of_a_sandbox_opens_on_a_running_cluster() {
+    if !has_chromium() {
+        return;
+    }
+    let env = TestEnv::prepared(Backend::Process);
+    let recording = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/recordings/format-2/sandbox-535975fd.replab"
+    );
+    run(&env, &["export", recording, "--page", "sandbox.html"]);
+    let mut browser = Browser::start((1280, 720));
+    browser.open(&url(&env, "sandbox.html"));
+    browser.until(PLAYS);
+    assert!(browser.text().contains("p primary"), "{}", browser.text());
+}
+
 #[lab_test(extended)]
 fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -338,7 +383,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     choose(&mut lost, 1);
     projector.until_text("3 votes so far");
     projector.keys("2");
-    projector.until_text("3 votes: 1 for “Yes”, 2 for “No” ✔");
+    projector.until_text("2 ✔ No");
     pinned.until_text("✔ Right");
     lost.until_text("Not quite");
     let result = format!("{TEXT}.querySelector('.votes').innerText.split(/\\s+/).join(' ').trim()");

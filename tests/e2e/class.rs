@@ -100,3 +100,24 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
         assert!(projector.text().contains(line), "{line}\n{}", projector.text());
     }
 }
+
+#[lab_test(short)]
+fn the_start_screen_says_whether_the_class_was_reached_and_offers_its_lesson() {
+    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
+        return;
+    };
+    let mut projector = Terminal::start(&env, &["class", "06", "--share", "127.0.0.1:0"], (100, 30));
+    let shared = Shared::on(&mut projector);
+    shared.sent_until("The default");
+    let join = |word: &str| Terminal::start(&theirs, &["--join", &format!("{}/{word}", shared.at)], (80, 24));
+
+    let lost = join("wrong");
+    lost.until_text("Can't join");
+    assert!(!lost.text().contains(phrases::FOLLOW_CLASS));
+
+    let mut pair = join(&shared.word);
+    pair.until_text("as pair 1");
+    pair.keys("\r");
+    pair.until_text("The default");
+    leave(&theirs, &mut pair);
+}

@@ -10,7 +10,7 @@ mod homework;
 mod idle;
 mod jobs;
 pub mod learner;
-mod lecture;
+pub mod lecture;
 mod leftovers;
 mod lessons;
 mod repair_test;

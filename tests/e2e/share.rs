@@ -16,6 +16,7 @@ summary = "For a class."
 standbys = 1
 [[step]]
 say = "Welcome, <img src=x onerror=throw(1)>."
+at = ["journal"]
 note = "NOTE-FOR-ME"
 [[step]]
 chapter = "The fault"
@@ -199,7 +200,7 @@ fn viewers_get_no_presenter_data() {
     shared.answer("POST /WORD/say", "127.0.0.1", vote);
     projector.until_text(&fill(phrases::VOTES_SO_FAR, &["1 vote"]));
     projector.keys("1");
-    projector.until_text("1 vote: 0 for “Yes”, 1 for “No” ✔");
+    projector.until_text("1 ✔ No");
     let sent = shared.sent_until("REASON-AFTERWARDS");
     assert!(
         sent.find("REASON-AFTERWARDS") < sent.find("<meter"),

@@ -265,3 +265,13 @@ fn refusals_of_a_folder_name_their_cause() {
         );
     }
 }
+
+#[test]
+fn a_course_that_extends_the_built_in_one_still_finds_the_lessons_that_it_does_not_assign() {
+    for extends in [true, false] {
+        let dir = folder(&[], &one_part(&format!("extends_built_in = {extends}"), "'01'"));
+        let course = Course::open(dir.path()).unwrap();
+        assert_eq!(course.resolve("07").is_ok(), extends);
+        assert!(course.resolve("99").is_err() && course.find("07").is_none());
+    }
+}

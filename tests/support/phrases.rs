@@ -184,6 +184,7 @@ phrases! {
         TEST_OFFER = "Press F4 to test";
     }
     "src/ui/panels/lesson/next.rs" {
+        FOLLOW_CLASS = "Follow the class";
         HINT_OFFER = "H for a hint";
         SOLUTION_OFFER = "H for a solution";
         ALREADY_DONE = "this is already done";

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
 use replab_scenario::LoadError;
+use replab_scenario::course::BUILT_IN;
 use replab_ui::class::Schedule;
 use replab_ui::class::agenda::Agenda;
 
@@ -29,15 +30,19 @@ pub async fn run(
         bail!(UsageError(why.to_owned()));
     }
 
-    let course = common.open_course()?;
+    let mut course = common.open_course()?;
     let named = lessons
         .iter()
         .map(|name| course.resolve(name))
         .collect::<Result<Vec<_>, _>>()?;
+    if is_lecture && course.lecture.is_empty() && course.extends_built_in {
+        course = BUILT_IN.clone();
+    }
     let planned = if is_lecture { course.lecture } else { course.class };
     let lessons = if named.is_empty() { planned } else { named };
     if lessons.is_empty() {
-        let why = "this course has no lecture: add `lecture = [...]` to its course.toml, or omit --lecture";
+        let why = "this course has no lecture: add `lecture = [...]` or `extends_built_in = true` to its course.toml, or omit \
+                   --lecture";
         bail!(UsageError(why.to_owned()));
     }
 

@@ -93,9 +93,10 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     }
 
     // Only now is it known which page follows which.
-    for (index, entry) in listed.iter().enumerate() {
+    let order = index::in_reading_order(&course, &listed);
+    for (at, entry) in order.iter().enumerate() {
         if is_written(entry.file.script.file_stem()) {
-            write_lesson_page(common, dir, &course, entry, listed.get(index + 1))?;
+            write_lesson_page(common, dir, &course, entry, order.get(at + 1).copied())?;
         }
     }
 

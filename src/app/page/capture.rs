@@ -4,7 +4,7 @@
 //! quickly are drawn apart by repeating a frame.
 
 use replab_model::lessons::script::{Script, Step, StepProgress};
-use replab_model::{Lab, LabStage, OpId, Stamp};
+use replab_model::{Group, Lab, LabStage, OpId, Stamp};
 use replab_recording::RecordingIndex;
 use replab_ui::export::animation::Animation;
 use replab_ui::panels::lesson::words::{LessonText, current_lesson_text};
@@ -38,6 +38,8 @@ pub(super) struct FrameCapture<'a> {
     encoder: Animation,
     frames: Vec<Value>,
     pause_points: Vec<PausePoint>,
+    /// The first frame in which the whole cluster is running. A page without texts opens there.
+    first_live_frame: Option<usize>,
     /// The frame index of each mark of the recording.
     marks: Vec<usize>,
     /// The first and last frame of each period that is slower than it was in the lab.
@@ -72,6 +74,7 @@ impl<'a> FrameCapture<'a> {
             encoder,
             frames: Vec::new(),
             pause_points: Vec::new(),
+            first_live_frame: None,
             marks: Vec::new(),
             slowed: Vec::new(),
             last_event: None,
@@ -96,6 +99,10 @@ impl<'a> FrameCapture<'a> {
         let frame = self
             .encoder
             .add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1]));
+        let is_sampled = |group: &Group| group.nodes.iter().all(|node| node.sample.is_some());
+        if lab.shared.stage == LabStage::Live && lab.groups.iter().all(is_sampled) {
+            self.first_live_frame.get_or_insert(self.frames.len());
+        }
         self.frames.push(frame);
     }
 
@@ -268,6 +275,7 @@ impl<'a> FrameCapture<'a> {
             "looks": self.encoder.style_table_json(),
             "frames": self.frames,
             "stops": stops,
+            "start": self.first_live_frame.unwrap_or(0),
             "marks": marks,
             "slowed": self.slowed,
         });

@@ -1,7 +1,7 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
 use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, TranscriptEntry};
 use replab_model::vocabulary::text::count_with_noun;
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::course::Language;
@@ -71,7 +71,7 @@ pub(super) fn recording_player_markup(
         if let Some(script) = script
             && !matches!(host, Host::Report)
         {
-            write_transcript(&mut article, script, point.step);
+            write_transcript_of_text(&mut article, script, point.step);
             write_hints_and_solution(&mut article, script, point.step);
             write_related_recipes(&mut article, script, point.step);
         }
@@ -265,10 +265,15 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
     page.close();
 }
 
-/// The shell commands that belong to a text, each with its output.
-fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
-    let mut entries = script.transcript_of_text(text_step).peekable();
-    let Some(first) = entries.peek() else { return };
+/// The shell commands that belong to a text of a recording.
+fn write_transcript_of_text(page: &mut Markup, script: &Script, text_step: usize) {
+    let entries: Vec<TranscriptEntry> = script.transcript_of_text(text_step).cloned().collect();
+    write_transcript(page, &entries, text_step);
+}
+
+/// Shell commands below the text of this step, each with its output.
+pub(in crate::app) fn write_transcript(page: &mut Markup, entries: &[TranscriptEntry], text_step: usize) {
+    let Some(first) = entries.first() else { return };
     let caption = if first.step < text_step {
         "Before this, in the shell"
     } else {

@@ -40,6 +40,7 @@ const player = (animation, live) => {
 
   const render = () => {
     [...texts].forEach((one, n) => (one.hidden = n !== text));
+    if (isAsking() && !document.body.classList.contains("asks")) scrollTo(0, 0);
     document.body.classList.toggle("asks", isAsking());
     choices(text).forEach((one, n) => {
       one.disabled = !isAsking();
@@ -106,8 +107,8 @@ const player = (animation, live) => {
     }
     timer = setTimeout(run, 40);
   };
-  const play = () => {
-    if (isAsking() && !live) return choices(text)[0].focus();
+  const play = () => (isAsking() && !live ? choices(text)[0].focus() : start());
+  const start = () => {
     if (frame === last) return seek(live ? last - 1 : animation.stops[0] ?? 0);
     [playing, atStop, since] = [true, false, performance.now()];
     // A text right after this one needs no animation in between.
@@ -144,6 +145,12 @@ const player = (animation, live) => {
     if (!isAsking()) showPicture();
     toggle();
   };
+  /// A presenter's remote leads through a whole lecture, and leaves the questions to the class.
+  const pageDown = () => {
+    if (live || playing) return turn(true);
+    if (frame === last) return $("onward")?.click();
+    start();
+  };
   const answer = (n) => {
     if (!isAsking() || !choices(text)[n]) return;
     answers.set(step(text), n);
@@ -156,7 +163,8 @@ const player = (animation, live) => {
 
   const seconds = (n) => () => seek(frame + (n * 1000) / animation.ms);
   const keys = {
-    " ": toggle, ArrowLeft: seconds(-5), ArrowRight: seconds(5), PageUp: seconds(-60), PageDown: seconds(60),
+    " ": toggle, ArrowLeft: seconds(-5), ArrowRight: seconds(5),
+    PageUp: () => (texts.length > 0 ? turn(false) : seconds(-60)()), PageDown: () => (texts.length > 0 ? pageDown() : seconds(60)()),
     Home: () => seek(0), End: () => seek(last), "<": () => pace(-1), ">": () => pace(1), "[": () => mark(false),
     "]": () => mark(true), ".": () => { playing = false; advance(frame + 1); }, t: live && (() => seek(last)),
     Backspace: () => turn(false), n: () => turn(true),

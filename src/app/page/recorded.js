@@ -13,5 +13,5 @@
   const { refresh, seek } = player(animation);
   refresh();
   const wanted = [...document.querySelectorAll("article")].findIndex((one) => "#text-" + one.dataset.step === location.hash);
-  seek(animation.stops[Math.max(wanted, 0)] ?? 0);
+  seek(animation.stops[Math.max(wanted, 0)] ?? animation.start);
 })();

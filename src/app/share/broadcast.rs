@@ -1,8 +1,10 @@
-//! What viewers receive: the lab's screen without dialogs, and the current lesson text. `src/app/page/live.js` consumes
-//! these events.
+//! What viewers receive: the lab's screen without dialogs, and the current lesson text with its own commands.
+//! `src/app/page/live.js` consumes these events.
 //!
 //! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
+use replab_model::lessons::script::TranscriptEntry;
+use replab_model::vocabulary::text::joined;
 use replab_model::{Lab, Stamp};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
@@ -22,6 +24,7 @@ use crate::app::playhead::export_view;
 const FRAME_MS: u64 = 200;
 /// How many leading characters of a password are searched for, since the journal truncates long results.
 const SECRET_PREFIX_LEN: usize = 8;
+const OMITTED_LINE: &str = "(a line that may contain a password is left out)";
 
 #[derive(Debug)]
 pub(super) struct Broadcast {
@@ -119,9 +122,10 @@ impl Broadcast {
 
         self.sent.at = lab.shared.now;
         let is_secret = |text: &str| may_reveal_password(text, secrets) || quotes_shell_command(text);
+        let commands = lessons_own_commands(lab, secrets);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
-        self.add_lesson_text(&lab, &server.class_status(), &mut event);
+        self.add_lesson_text(&lab, &commands, &server.class_status(), &mut event);
 
         // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
         let unsent = marks.iter().skip(self.sent.marks);
@@ -151,7 +155,13 @@ impl Broadcast {
         }
     }
 
-    fn add_lesson_text(&mut self, lab: &Lab, class: &ClassStatus, event: &mut BroadcastEvent<'_>) {
+    fn add_lesson_text(
+        &mut self,
+        lab: &Lab,
+        commands: &[TranscriptEntry],
+        class: &ClassStatus,
+        event: &mut BroadcastEvent<'_>,
+    ) {
         let Some(script) = &lab.shared.script else { return };
         if script.is_fast_forwarding() {
             return;
@@ -174,12 +184,45 @@ impl Broadcast {
             html::write_poll(&mut article, &poll);
         }
 
+        for part in commands.chunk_by(|a, b| (a.step < step) == (b.step < step)) {
+            html::write_transcript(&mut article, part, step);
+        }
+
         let text = Some(article.finish());
         if self.sent.text != text {
             self.sent.text.clone_from(&text);
             event.text = text;
         }
     }
+}
+
+/// What the lab has typed for the text on the screen, and then what its turn asks for. These commands are from the
+/// lesson's file, but their output may quote a file into which the presenter has typed a password.
+fn lessons_own_commands(lab: &Lab, secrets: &[&Secret]) -> Vec<TranscriptEntry> {
+    let Some(script) = &lab.shared.script else {
+        return Vec::new();
+    };
+
+    let mut entries = script.shown_transcript().to_vec();
+    for entry in &mut entries {
+        let public_line = |line| {
+            if may_reveal_password(line, secrets) {
+                OMITTED_LINE
+            } else {
+                line
+            }
+        };
+        entry.output = joined(entry.output.lines().map(public_line), "\n");
+    }
+
+    let to_type = script.lines_to_type(lab.first_group()).into_iter();
+    entries.extend(to_type.map(|line| TranscriptEntry {
+        step: script.at,
+        node: line.node,
+        script: line.script,
+        output: String::new(),
+    }));
+    entries
 }
 
 /// Whether a text is a `shell` command, or has one in it.

@@ -43,6 +43,16 @@ pub(super) struct PairReporter {
     _sending: AbortOnDropHandle<()>,
 }
 
+/// A class, as a pair's start screen shows it.
+pub(in crate::app) struct JoinedClass {
+    /// The pair's number in the teacher's list.
+    pub number: usize,
+    /// Whether the last report has reached the teacher.
+    pub is_connected: bool,
+    /// The lesson on the projector; None if the teacher has none open.
+    pub lesson: Option<NextLesson>,
+}
+
 impl PairReporter {
     /// Joins the list at `HOST:PORT/WORD`. The error says why not.
     pub(super) async fn join(address: &str) -> Result<Self, String> {
@@ -81,6 +91,15 @@ impl PairReporter {
         })
     }
 
+    pub(super) fn joined_class(&self, course: &Course) -> JoinedClass {
+        let (PairReply { number, current, .. }, is_connected) = self.reply.borrow().clone();
+        JoinedClass {
+            number,
+            is_connected,
+            lesson: (!current.is_empty()).then(|| find_planned_lesson(&current, None, course)),
+        }
+    }
+
     /// The lesson after this one in the teacher's plan; the one on the projector if this one isn't in the plan. None
     /// without a plan.
     pub(super) fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
@@ -90,7 +109,7 @@ impl PairReporter {
             None => Some(plan.iter().find(|name| **name == current)?),
         };
         Some(match next {
-            Some(name) => find_planned_lesson(name, script, course),
+            Some(name) => find_planned_lesson(name, Some(script), course),
             None => NextLesson::Missing("this was the last lesson of the class".to_owned()),
         })
     }
@@ -167,10 +186,12 @@ impl PairReporter {
 
 /// Finds the teacher's lesson on this machine: in the pair's course, next to its present lesson, or among the built-in
 /// ones. The name comes from the network, so it is never taken as a path.
-fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLesson {
+fn find_planned_lesson(name: &str, present: Option<&Script>, course: &Course) -> NextLesson {
     let in_course = |course: &Course| Some(course.lessons.iter().find(|lesson| lesson.name == name)?.source.clone());
-    let file = Path::new(&present.name).with_file_name(format!("{name}.toml"));
-    let next_to_present = || (!name.contains('/') && file.is_file()).then(|| file.display().to_string());
+    let next_to_present = || {
+        let file = Path::new(&present?.name).with_file_name(format!("{name}.toml"));
+        (!name.contains('/') && file.is_file()).then(|| file.display().to_string())
+    };
     let found = in_course(course)
         .or_else(next_to_present)
         .or_else(|| in_course(&BUILT_IN));
@@ -178,7 +199,10 @@ fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLes
     match found {
         Some(source) => NextLesson::Named(source),
         None => {
-            let why = format!("the class continues with {name:.80}.toml: copy it next to this lesson's file");
+            let why = match present {
+                Some(_) => format!("the class continues with {name:.80}.toml: copy it next to this lesson's file"),
+                None => format!("The class is playing {name:.80}.toml. Get that file, and open it with `replab play`."),
+            };
             NextLesson::Missing(escape_control_chars(&why))
         }
     }

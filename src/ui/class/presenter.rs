@@ -12,7 +12,7 @@ use crate::view::{Panel, View};
 /// What the button does in a class, where it does something else or nothing in self-study.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PresenterStep {
-    /// Shows the text that explains the output on the screen.
+    /// Shows the text that explains the output or the votes on the screen.
     Explain,
     /// Ends the vote, or lets the lab solve the task.
     Pass,
@@ -28,12 +28,14 @@ impl View {
     pub(crate) fn presenter_step(&self, model: Model) -> Option<PresenterStep> {
         let script = model.shared.script.as_ref()?;
         let is_off_course = script.shown_mistake(model.shared.now).is_some() || script.fatal_step_index().is_some();
-        if !self.is_presenting(script) || script.reread.is_some() || is_off_course {
+        if script.reread.is_some() || is_off_course {
             return None;
         }
 
         if self.text_before_explanation(script).is_some() {
             Some(PresenterStep::Explain)
+        } else if !self.is_presenting(script) {
+            None
         } else if script.can_pass() {
             Some(PresenterStep::Pass)
         } else if script.is_over() {
@@ -59,14 +61,18 @@ impl View {
         }
     }
 
-    /// The previous text, while it stays on the screen so that the class can read an output before its explanation.
+    /// The previous text, while it stays on the screen so that the class can read an output, or the result of its vote,
+    /// before the explanation.
     pub(crate) fn text_before_explanation<'a>(&self, script: &'a Script) -> Option<&'a Step> {
-        if !self.is_presenting(script) || script.autoplay_since.is_some() || script.reread.is_some() {
+        let is_new = script.displayed_text_index() == Some(script.at) && self.explained_step != Some(script.at);
+        if !is_new || self.past.is_some() || script.autoplay_since.is_some() || script.reread.is_some() {
             return None;
         }
 
-        let is_new = script.displayed_text_index() == Some(script.at) && self.explained_step != Some(script.at);
-        if !is_new || !script.explains_new_output() {
+        let poll = self.audience.as_ref().and_then(|class| class.current_poll(script));
+        let has_result = poll.is_some_and(|(_, is_over)| is_over);
+        let has_output = self.is_presenting(script) && script.explains_output_of_previous_text();
+        if !has_result && !has_output {
             return None;
         }
         script.steps[..script.at].iter().rfind(|step| step.is_text())

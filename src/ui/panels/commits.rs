@@ -71,7 +71,10 @@ fn draw_blocked_commits(
     let theme = &view.theme;
     let wide = area.width >= 70;
     let client_width = 11;
-    let age_width = 6;
+    let ages = waits
+        .iter()
+        .map(|wait| metrics::format_elapsed(wait.age_us / 1_000).len() as u16);
+    let age_width = ages.fold(6, u16::max);
     // In a narrow panel, what a commit waits for matters more than that it is flushed.
     let narrow_reason_width = usize::from(area.width.saturating_sub(client_width + age_width + 10));
     let is_reason_cut =

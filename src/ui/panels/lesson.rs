@@ -31,6 +31,7 @@ mod repair_test;
 pub(crate) mod sql_answers;
 pub(crate) mod text;
 mod turn;
+mod votes;
 pub mod words;
 
 /// Longer lines are hard to read.
@@ -420,12 +421,7 @@ fn footer_lines(
         lines.extend(quiz_choice_lines(script, width, theme));
     }
 
-    if let Some(audience) = &view.audience
-        && view.text_before_explanation(script).is_none()
-        && let Some(votes) = audience.describe_votes(script, false)
-    {
-        lines.extend(prose::wrap(&votes, theme.info, width));
-    }
+    lines.extend(votes::lines(script, width, view));
     let sql_position = lines.len();
 
     if let Some(refusal) = script.refusals_before_shown_text().last() {
@@ -491,6 +487,9 @@ fn footer_lines(
             }
             if let Some(missing) = view.saved_progress.describe(script) {
                 lines.extend(prose::wrap(&missing, theme.warn, width));
+            }
+            if let Some(receipt) = view.hand_in_receipt(script) {
+                lines.push(Line::styled(receipt, theme.good.bold()));
             }
             lines.extend(finished_lesson_lines(script, width, view));
         }

@@ -32,8 +32,7 @@ const UNSAVED_HAND_IN: &str = "Your hand-in isn't saved yet, so quitting now may
 /// The positions of the answers to a yes-or-no question.
 const YES: usize = 0;
 const NO: usize = 1;
-/// The positions of the first answers to [`Confirmation::Quit`] while the lab is up.
-const DESTROY: usize = 0;
+/// The position of the answer to [`Confirmation::Quit`] that keeps the servers.
 const KEEP: usize = 1;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -63,11 +62,21 @@ pub struct ConfirmWindow {
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
     pub(crate) fn quit(model: Model, view: &View) -> Self {
-        let keeps_servers = view.keep && can_keep_servers(model);
-        Self {
+        let default = if view.keep && can_keep_servers(model) {
+            'k'
+        } else if view.hands_in_automatically {
+            'b'
+        } else {
+            'd'
+        };
+
+        let mut window = Self {
             question: Confirmation::Quit,
-            choice: if keeps_servers { KEEP } else { DESTROY },
-        }
+            choice: 0,
+        };
+        let answers = window.answer_keys_and_labels(model);
+        window.choice = answers.iter().position(|(letter, _)| *letter == default).unwrap_or(0);
+        window
     }
 
     /// Whether this letter is an answer, and not a part of a word.
@@ -176,6 +185,11 @@ impl Window for ConfirmWindow {
             && let Some(saved) = view.saved_progress.describe(script)
         {
             text = format!("{saved} {text}");
+        }
+        if self.question == Confirmation::Quit
+            && let Some(receipt) = model.shared.lesson().and_then(|script| view.hand_in_receipt(script))
+        {
+            text = format!("{receipt} {text}");
         }
         if self.question == Confirmation::Quit && view.hand_in_error.is_some() {
             text = format!("{UNSAVED_HAND_IN} {text}");

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::class::{finish_quiz, open_lesson, write_course};
 use super::env_and_image;
+use crate::e2e::pty::lecture::prompt_on;
 use crate::support::hosting::class::{Class, password_of};
 use crate::support::hosting::tab::Tab;
 use crate::support::hosting::wait_until;
@@ -39,7 +40,8 @@ fn teacher_sees_votes_and_names_and_can_only_stop_seats() {
 
     let adele = class.log_in("adele");
     adele.run_in_shell(&format!("replab --join {address}"));
-    open_lesson(&adele, "2");
+    adele.until_text(phrases::FOLLOW_CLASS);
+    adele.keys("\r");
     finish_quiz(&adele, "1");
     adele.keys("u");
     projector.keys("\t");
@@ -50,7 +52,7 @@ fn teacher_sees_votes_and_names_and_can_only_stop_seats() {
     second_tab.until_text("pair 1");
     second_tab.follow("#notes");
     second_tab.until_text("of quiz: adele");
-    second_tab.until_text("1 for “s1”");
+    second_tab.until_text("1 for choice 1");
     second_tab.browser().screenshot("teacher-notes");
     assert_eq!(
         fs::read_dir(class.file("hand-ins/grace.replab-seat")).unwrap().count(),
@@ -95,4 +97,31 @@ fn a_new_password_ends_only_that_students_sessions() {
     ben.submit_login("ben", "another-1");
     ben.until_text(phrases::OPEN_SANDBOX);
     finish_quiz(&ada, "2");
+}
+
+#[lab_test(extended, browses)]
+fn a_teacher_who_has_assigned_homework_gives_the_lecture() {
+    let Some((env, image)) = env_and_image("class") else {
+        return;
+    };
+    let mut class = Class::new(env.path(), &image, &["grace"]);
+    class.settings.push(("TEACHERS", "grace".to_owned()));
+    fs::create_dir_all(class.file("course")).unwrap();
+    let homework =
+        "title = 'Databases'\nextends_built_in = true\npart = [{ title = 'Week 1', lessons = ['02', '73'] }]";
+    fs::write(class.file("course/course.toml"), homework).unwrap();
+    class.up();
+
+    let projector = class.log_in("grace");
+    projector.run_in_shell("replab class --lecture");
+    projector.until_text("Multi-master conflicts");
+    projector.keys(" ");
+    let mut prompt = projector.until("the first text", prompt_on);
+    while !prompt.1.contains(phrases::ANSWERS_OR_HINT) {
+        projector.keys(" ");
+        prompt = projector.until("the next prompt", |screen| {
+            prompt_on(screen).filter(|next| *next != prompt)
+        });
+    }
+    projector.browser().screenshot("teacher-lecture");
 }

@@ -274,13 +274,23 @@ fn lessons_from_the_start_screen_are_handed_in_automatically() {
     ada.until_text("as ada");
     ada.keys("\r");
     answer(&mut ada, "2");
-    leave(&env, &mut ada);
+    open_task(&mut ada, 0);
+    ada.command("start s1");
+    ada.until_text(phrases::SPACE_CONTINUES);
+    ada.keys(" ");
+    ada.until_text("Handed in: 2 of 2 points");
+    ada.keys("q");
+    ada.until_text("Quit?");
+    ada.keys("\r");
+    ada.until_text("You have 2 of");
+    ada.keys("q");
+    assert_eq!(ada.exit(), 0);
 
     let grades: serde_json::Value = serde_json::from_str(&teacher(&env, "grade in --course course --json")).unwrap();
     let student = &grades["students"][0];
     assert_eq!(
         (&student["name"], &student["points"]),
-        (&"ada".into(), &1.into()),
+        (&"ada".into(), &2.into()),
         "{grades}"
     );
     assert_eq!(student["hand_ins"][0]["flags"], serde_json::json!([]));

@@ -1,10 +1,14 @@
 //! Lessons that are played with a single key: the lecture with a presenter's remote, and a lesson by a slow reader.
 
+use std::fs;
+
 use replab_scenario::course::BUILT_IN;
 
 use super::leave;
+use crate::e2e::share::Shared;
+use crate::support::browser::{Browser, has_chromium};
 use crate::support::env::{Backend, TestEnv};
-use crate::support::phrases;
+use crate::support::phrases::{self, fill};
 use crate::support::screen::{lab_seconds, text_number};
 use crate::support::terminal::Terminal;
 
@@ -13,9 +17,9 @@ const PAGE_UP: &str = "\x1b[5~";
 const PROJECTOR: (u16, u16) = (120, 30);
 
 /// The number of the text, and the line with which the lesson waits for a key.
-type Prompt = (usize, String);
+pub type Prompt = (usize, String);
 
-fn prompt_on(screen: &str) -> Option<Prompt> {
+pub fn prompt_on(screen: &str) -> Option<Prompt> {
     const PROMPTS: [&str; 4] = [
         phrases::SPACE_CONTINUES,
         phrases::ANSWERS_OR_HINT,
@@ -37,7 +41,8 @@ fn press_until_next_prompt(terminal: &mut Terminal, key: &str, current: &Prompt)
 }
 
 /// Plays the class's lessons from the first text on, and checks that every text and every vote was on the screen.
-fn present(terminal: &mut Terminal, lessons: &[String]) {
+/// `inspect` gets the name of the lesson and the screen at each prompt.
+fn present(terminal: &mut Terminal, lessons: &[String], mut inspect: impl FnMut(&str, &Terminal)) {
     let mut prompt = terminal.until("the first text", prompt_on);
     for (index, lesson) in lessons.iter().enumerate() {
         if index > 0 {
@@ -47,6 +52,7 @@ fn present(terminal: &mut Terminal, lessons: &[String]) {
         let mut texts = Vec::new();
         let mut votes = 0;
         while !prompt.1.contains(phrases::FINISHED) {
+            inspect(lesson, terminal);
             texts.push(prompt.0);
             votes += usize::from(prompt.1.contains(phrases::ANSWERS_OR_HINT));
             prompt = press_until_next_prompt(terminal, PAGE_DOWN, &prompt);
@@ -64,18 +70,60 @@ fn present(terminal: &mut Terminal, lessons: &[String]) {
     }
 }
 
-#[lab_test(extended, servers = 6)]
-fn page_down_alone_plays_the_whole_lecture() {
+/// The open question's choices are all between the top of the window and the buttons at its bottom.
+const CHOICES_IN_VIEW: &str = "[...document.querySelectorAll('article:not([hidden]) .choices button')] \
+    .map((choice) => choice.getBoundingClientRect()) \
+    .every(({ top, bottom }) => top >= 0 && bottom <= Math.min(innerHeight, $('steps').getBoundingClientRect().top))";
+
+/// Checks the page of a student who votes on every question, and saves pictures of the votes.
+fn follow_on_phone(phone: &mut Browser, lesson: &str, projector: &Terminal) {
+    let screen = projector.text();
+    let name = format!("vote-{}-{}", &lesson[..2], text_number(&screen).unwrap_or(0));
+    if screen.contains(phrases::ANSWERS_OR_HINT) {
+        phone.until("document.body.classList.contains('asks')");
+        phone.screenshot(&name);
+        assert_eq!(phone.eval(CHOICES_IN_VIEW), true, "{screen}");
+        phone.press("2");
+        projector.until_text(&fill(phrases::VOTES_SO_FAR, &["1 vote"]));
+        phone.eval("scrollTo(0, 9999)");
+    } else if screen.contains("▇▇▇▇   1 ") {
+        fs::write(format!("{}/pictures/{name}.txt", env!("CARGO_TARGET_TMPDIR")), &screen).unwrap();
+    }
+
+    for (on_projector, on_page) in [
+        ("On p: pg_hba.conf", "p$ pg_ctl reload"),
+        ("Why is s1 refused?", "no pg_hba.conf entry for replication connection"),
+    ] {
+        if words(&screen).contains(on_projector) {
+            phone.until_text(on_page);
+        }
+    }
+}
+
+fn words(screen: &str) -> String {
+    screen.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[lab_test(extended, servers = 6, browses)]
+fn page_down_alone_plays_the_whole_lecture_and_a_phone_can_vote() {
+    if !has_chromium() {
+        return;
+    }
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
-    let mut terminal = Terminal::start(&env, &["class", "--lecture"], PROJECTOR);
+    let mut terminal = Terminal::start(&env, &["class", "--lecture", "--share", "127.0.0.1:0"], (80, 24));
+    let shared = Shared::on(&mut terminal);
+    let mut phone = Browser::start((390, 664));
+    phone.open(&format!("http://{}/{}", shared.at, shared.word));
     for lesson in &BUILT_IN.lecture {
         terminal.until_text(&replab_scenario::load(lesson).unwrap().script.title);
     }
 
     terminal.keys(PAGE_DOWN);
-    present(&mut terminal, &BUILT_IN.lecture);
+    present(&mut terminal, &BUILT_IN.lecture, |lesson, projector| {
+        follow_on_phone(&mut phone, lesson, projector);
+    });
     leave(&env, &mut terminal);
 }
 
@@ -85,7 +133,7 @@ fn page_down_solves_tasks_and_page_up_goes_back() {
         return;
     };
     let mut terminal = Terminal::start(&env, &["class", "20"], PROJECTOR);
-    present(&mut terminal, &["20".to_owned()]);
+    present(&mut terminal, &["20".to_owned()], |_, _| {});
 
     let end = terminal.until("the result", prompt_on);
     assert_eq!(press_until_next_prompt(&mut terminal, PAGE_UP, &end).0, end.0 - 1);

@@ -1,8 +1,8 @@
 //! A class runs from one button, and self-study and homework don't.
 
 use replab_ui::View;
-use replab_ui::class::Schedule;
 use replab_ui::class::agenda::Agenda;
+use replab_ui::class::{ClassStatus, Schedule};
 use replab_ui::input::keys::{Intent, Key, QuitMode};
 
 use super::*;
@@ -141,4 +141,51 @@ fn the_agenda_comes_before_the_first_text() {
 
     assert_eq!(class.press(Key::PageDown), []);
     assert!(class.screen().contains("Opening"));
+}
+
+#[test]
+fn the_result_of_a_vote_has_a_numbered_bar_for_each_choice_before_the_explanation() {
+    for is_class in [true, false] {
+        let mut class = Class::new(QUESTION);
+        class.view.class.take_if(|_| !is_class);
+        class.view.audience = Some(ClassStatus {
+            votes: [(1, [(0, 3), (1, 12)].into())].into(),
+            ..ClassStatus::default()
+        });
+        class.press(Key::Char(' '));
+        assert!(!class.screen().contains('▇'));
+
+        class.press(Key::Char('1'));
+        class.lab.answer(rows(&["815"]));
+        let result = class.screen();
+        let bar_of = |start: &str, end: &str| {
+            let row = result
+                .lines()
+                .find(|row| row.trim().starts_with(start) && row.contains(end));
+            row.map(|row| row.matches('▇').count())
+        };
+        assert_eq!(
+            [bar_of("1", "3   Few"), bar_of("2", "12 ✔ Many")],
+            [Some(10), Some(40)],
+            "{result}"
+        );
+        assert!(!result.contains("Explanation"), "{result}");
+
+        class.press(Key::Char(' '));
+        assert!(class.screen().contains("Explanation"));
+    }
+}
+
+#[test]
+fn an_output_does_not_appear_below_a_text_about_something_else() {
+    for kind in ["say", "observe"] {
+        let steps = format!(
+            r#"step = [{{ {kind} = "First" }}, {{ sql = "SELECT 4711", on = "p" }}, {{ observe = "Second" }}]"#
+        );
+        let mut class = Class::new(&steps);
+        class.press(Key::PageDown);
+        class.lab.answer(rows(&["815"]));
+        let screen = class.screen();
+        assert!(screen.contains("815") && screen.contains("Second"), "{screen}");
+    }
 }

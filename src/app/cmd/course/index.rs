@@ -71,6 +71,19 @@ pub(super) fn relative_url(file_name: &str) -> String {
     format!("./{}", file_name.bytes().map(encode).collect::<String>())
 }
 
+/// The entries in the order in which the index first lists them: the core path, and then the other lessons.
+pub(super) fn in_reading_order<'a>(course: &Course, entries: &'a [IndexEntry<'a>]) -> Vec<&'a IndexEntry<'a>> {
+    let core_path: Vec<&CourseLesson> = course
+        .stages
+        .iter()
+        .flat_map(|stage| course.lessons_in(stage))
+        .collect();
+    let place = |entry: &IndexEntry| core_path.iter().position(|lesson| entry.lesson == Some(lesson));
+    let mut order: Vec<&IndexEntry> = entries.iter().collect();
+    order.sort_by_key(|entry| place(entry).unwrap_or(usize::MAX));
+    order
+}
+
 pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
     let mut body = Markup::default();
     body.open("main", &[("class", &"course")]);

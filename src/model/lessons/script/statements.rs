@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::{Command, Sql};
+use crate::cluster::command::{Command, ShellLine, Sql};
 use crate::lessons::script::{Script, Step, StepKind};
 use crate::{NodeName, OpId};
 
@@ -78,8 +78,9 @@ impl Script {
         })
     }
 
-    /// Whether the text on the screen explains an output that has appeared since the text before it.
-    pub fn explains_new_output(&self) -> bool {
+    /// Whether the text on the screen explains an output that the text before it has asked for: as a question, a task or
+    /// a turn, or with a command of its own. Any other output may be about a new subject.
+    pub fn explains_output_of_previous_text(&self) -> bool {
         let Some(text) = self.displayed_text_index() else {
             return false;
         };
@@ -95,7 +96,12 @@ impl Script {
             || !self.statements_before_shown_text().is_empty()
             || self.log_lines_before_shown_text().next().is_some()
             || self.refusals_before_shown_text().next().is_some();
-        has_output && previous + 1 < text
+        let has_turn = self.steps[previous..text].iter().any(|step| step.by_learner);
+        let is_asked_for = match &self.steps[previous].kind {
+            StepKind::Say(words) | StepKind::Observe(words) => !ShellLine::all_in(words).is_empty(),
+            kind => matches!(kind, StepKind::Ask(_) | StepKind::Task(_)),
+        };
+        has_output && (has_turn || is_asked_for) && previous + 1 < text
     }
 
     /// The steps whose results the text on the screen may show. An observation right after an answer shares its steps.
