@@ -55,9 +55,9 @@ fn the_stage_is_short_and_cites_lessons_by_their_titles() {
 
 #[test]
 fn every_turn_that_changes_the_cluster_is_judged_by_its_effect() {
-    // The lab knows the effect of the first six by itself, and the others only measure.
+    // The lab knows the effect of the first seven by itself, and the others only measure.
     let needs_no_condition = [
-        "sync", "kill", "stop", "start", "replay", "promote", "trace", "compare", "verify",
+        "sync", "kill", "stop", "start", "replay", "promote", "add", "trace", "compare", "verify",
     ];
     for script in scripts() {
         let turns = script.steps.iter().filter(|step| step.by_learner);

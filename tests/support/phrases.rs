@@ -92,7 +92,6 @@ phrases! {
         READ_ONLY = "this lab is read-only";
     }
     "src/model/commands/lab.rs" {
-        LAB_RESET = "back in its initial state";
     }
     "src/model/commands/patroni.rs" {
         LEASE_MAY_RENEW = "may still renew its lease";

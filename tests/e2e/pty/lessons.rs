@@ -45,23 +45,17 @@ fn stop(screen: &str) -> Option<Stop> {
 
 /// Follows the screen's instruction until it changes.
 fn follow_instruction(terminal: &mut Terminal, how: &str) {
-    // A marked node is a mark, its symbol and its name. Links have the same corners, and their animation covers them at
-    // times.
-    let marked = |s: &str, marks: &[char]| {
-        let labels = s.split(marks).skip(1).map(str::split_whitespace);
-        // The chosen answer has the same mark, before its number.
+    // The selected node is a mark, its symbol and its name. The chosen answer has the same mark, before its number.
+    let marks = |s: &str| {
+        let labels = s.split('▸').skip(1).map(str::split_whitespace);
         let is_symbol = |word: &str| word.chars().count() == 1 && !word.is_ascii();
         let names = labels.filter_map(|mut words| is_symbol(words.next()?).then(|| words.next())?);
         names.map(str::to_owned).collect::<Vec<_>>()
     };
-    let marks = |s: &str| marked(s, &['▸', '╔', '┏']);
 
     // A frame arrives in parts. Once the wanted node is selected, the instruction is about to change too.
-    let is_selected = |s: &str| {
-        marked(s, &['▸', '┏'])
-            .iter()
-            .any(|name| how.starts_with(&fill(phrases::SELECT_NODE, &[name])))
-    };
+    let is_wanted = |name: &String| how.starts_with(&fill(phrases::SELECT_NODE, &[name]));
+    let is_selected = |s: &str| marks(s).iter().any(is_wanted);
     let key = how
         .split_once(phrases::PRESS_KEY)
         .and_then(|(_, rest)| rest.chars().next());
@@ -314,7 +308,6 @@ fn question_step_back_and_chapter_jump() {
 
     // From the beginning of a chapter to the one before, and on again; pressed once more, before the cluster is there.
     terminal.keys("[");
-    terminal.until_text(phrases::LAB_RESET);
     stands_at(&mut terminal, "Hello one");
     terminal.keys("]]");
     stands_at(&mut terminal, "Hello two");
@@ -366,7 +359,7 @@ fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     let (_, name) = script.chapters().nth(1).unwrap();
     let second_chapter = format!(" {name} ─");
     let mut terminal = Terminal::start(&env, &["play", "08"], LARGE);
-    terminal.until_text(phrases::SPACE_CONTINUES);
+    terminal.until_text(phrases::YOUR_TURN);
     terminal.keys("]");
     terminal.until("the chapter's text", |s| {
         (s.contains(&second_chapter) && stop(s).is_some()).then_some(())

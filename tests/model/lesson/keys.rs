@@ -8,8 +8,8 @@ use replab_scenario::SHIPPED;
 /// Typed at the prompt, where no key does it; the hints name them.
 const ONLY_TYPED: [&str; 4] = ["file", "isolate", "raise", "restart"];
 
-/// These tasks are where the learner finds the key for it.
-const INTRODUCED_BY_TASK: [&str; 2] = ["01-first-steps: kill", "05-read-scaling: add"];
+/// This task is where the learner finds the key for it.
+const INTRODUCED_BY_TASK: [&str; 1] = ["01-first-steps: kill"];
 
 /// The first words of the commands in these steps; SQL is one, too.
 fn verbs<'a>(steps: impl Iterator<Item = &'a Step>) -> BTreeSet<String> {

@@ -19,9 +19,10 @@ cases! {
         ["pause", "set recovery_min_apply_delay 100ms", "readers 4 from standbys"] => Explained("taking orders"),
         ["sync first 2 (s1, s2)", "commit remote_apply", "resume", "readers 4 from standbys"] => Accepted;
     reads_are_spread: "05" "" 1,
-        ["readers 6 at 30/s from standbys"] => Explained("three"),
-        ["readers 6 at 30/s from primary", "add s3"] => Explained("on p"),
-        ["readers 3 from token"] => Accepted;
+        ["readers 6 at 30/s from standbys"] => Explained("own orders"),
+        ["readers 6 at 30/s from primary"] => Explained("on p"),
+        ["set recovery_min_apply_delay 0", "readers 6 at 30/s from token"] => Explained("stay 100 ms late"),
+        ["set recovery_min_apply_delay 100ms", "readers 3 from token"] => Accepted;
     commits_are_freed [as_processes: Short]: "08" "" 1,
         ["sync off"] => Explained("p alone"),
         ["sync first 1 (s1)", "commit local"] => Explained("synchronous_commit"),
