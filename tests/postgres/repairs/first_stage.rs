@@ -15,14 +15,17 @@ cases! {
         ["thaw s1", "replay pause s1", "resume"] => Accepted;
     customers_see_their_orders: "03" "" 1,
         ["readers 4 from sticky"] => Explained("own orders"),
-        ["set recovery_min_apply_delay 0", "readers 4 from primary"] => Explained("recovery_min_apply_delay"),
-        ["pause", "set recovery_min_apply_delay 100ms", "readers 4 from standbys"] => Explained("taking orders"),
-        ["sync first 2 (s1, s2)", "commit remote_apply", "resume", "readers 4 from standbys"] => Accepted;
+        ["set recovery_min_apply_delay 0 on s1", "readers 4 from primary"] => Explained("recovery_min_apply_delay"),
+        ["pause", "set recovery_min_apply_delay 100ms on s1", "readers 4 from standbys"] => Explained("taking orders"),
+        ["sync any 1 (s1, s2)", "commit remote_apply", "resume", "readers 4 from standbys"] => Explained("both standbys"),
+        ["sync first 2 (s1, s2)", UNTIL_REPLAYED, "readers 4 from standbys"] => Accepted;
     reads_are_spread: "05" "" 1,
         ["readers 6 at 30/s from standbys"] => Explained("own orders"),
         ["readers 6 at 30/s from primary"] => Explained("on p"),
-        ["set recovery_min_apply_delay 0", "readers 6 at 30/s from token"] => Explained("stay 100 ms late"),
-        ["set recovery_min_apply_delay 100ms", "readers 3 from token"] => Accepted;
+        ["set recovery_min_apply_delay 0 on s1", "readers 6 at 30/s from token"] => Explained("delays must stay"),
+        ["sync any 2 (s1, s2, s3)", "commit remote_apply", "set recovery_min_apply_delay 100ms on s1", "readers 6 from standbys"]
+            => Explained("every standby"),
+        ["readers 3 from token"] => Accepted;
     commits_are_freed [as_processes: Short]: "08" "" 1,
         ["sync off"] => Explained("p alone"),
         ["sync first 1 (s1)", "commit local"] => Explained("synchronous_commit"),
