@@ -9,11 +9,11 @@ replab=$(readlink -f "$1")
 cd "$(dirname "$0")"
 
 # One commit under FIRST 1 and under ANY 1.
-"$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 11.0s -o trace.svg
+"$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 9.7s -o trace.svg
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 82 50 58 66 71 78; do set -- "$@" --svg "${moment}s"; done
+for moment in 77 49 53 62 72 77; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.
@@ -22,7 +22,7 @@ for moment in 82 50 58 66 71 78; do set -- "$@" --svg "${moment}s"; done
 
 # The illustrations of replication.md.
 picture() { "$replab" export "$1" --quiet --size 80x24 --svg "$2" -o "$3"; }
-picture ../../assets/recordings/01-*.replab 11s standbys.svg
-picture ../../assets/recordings/07-*.replab 21.6s blocked.svg
-picture ../../assets/recordings/28-*.replab 42s conflict.svg
-picture ../../assets/recordings/31-*.replab 6s regions.svg
+picture ../../assets/recordings/01-*.replab 13s standbys.svg
+picture ../../assets/recordings/07-*.replab 17s blocked.svg
+picture ../../assets/recordings/28-*.replab 45s conflict.svg
+picture ../../assets/recordings/31-*.replab 9s regions.svg
