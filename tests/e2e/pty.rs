@@ -193,7 +193,7 @@ fn the_start_screen_opens_the_sandbox() {
     terminal.keys("\x1b[B");
     terminal.keys("\r");
     terminal.until_text("replab up --standbys 3");
-    terminal.keys("\x1b[B");
+    terminal.keys("\x1b[B\x1b[B");
     terminal.keys("\r");
     terminal.until_text(phrases::LIVE);
     terminal.until_text("3 standbys are streaming");

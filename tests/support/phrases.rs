@@ -74,6 +74,9 @@ phrases! {
     "src/app/socket_client.rs" {
         CHOOSE_LAB = "choose one: --lab";
     }
+    "src/app/start_screen/joined_class.rs" {
+        FOLLOW_CLASS = "Follow the class";
+    }
     "src/app/start_screen/menu.rs" {
         OPEN_SANDBOX = "Open the sandbox";
     }
@@ -138,7 +141,6 @@ phrases! {
     "src/ui/class.rs" {
         CLASS_POSITION = "lesson {} of {}";
         CLASS_SCHEDULE = "lesson {} of {} · minute {}, planned {} to {}";
-        VOTES_SO_FAR = "{} so far";
     }
     "src/ui/class/notes.rs" {
         WAITING_FOR_LESSON = "Waiting for a lesson";
@@ -182,8 +184,10 @@ phrases! {
     "src/ui/panels/lesson/repair_test.rs" {
         TEST_OFFER = "Press F4 to test";
     }
+    "src/ui/panels/lesson/votes.rs" {
+        VOTES_SO_FAR = "{} so far";
+    }
     "src/ui/panels/lesson/next.rs" {
-        FOLLOW_CLASS = "Follow the class";
         HINT_OFFER = "H for a hint";
         SOLUTION_OFFER = "H for a solution";
         ALREADY_DONE = "this is already done";

@@ -579,6 +579,24 @@ const ROUND_TRIPS: &[Detour] = &[
     ("compare statements", STOPS_THE_PRIMARY),
 ];
 
+const LOSE_NOTHING: &[Detour] = &[(
+    "task 1",
+    &[
+        Shell("s2", "pg_ctl stop"),
+        Sees(FeedbackWhen("streaming < 2")),
+        Shell("s2", "pg_ctl start -l ~/server.log"),
+        Command("commit local"),
+        Command("sync any 1 (s1, s2)"),
+        Sees(FeedbackWhen("level_flushes = no")),
+        Shell(
+            "p",
+            r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
+        ),
+        Command("commit on"),
+        Sees(FeedbackWhen("commits_per_s < 10")),
+    ],
+)];
+
 const LEADER_KEY: &[Detour] = &[
     ("kill p", TYPES_OUTSIDE_THE_SHELL),
     ("kill p", &[Key("O"), Sees(Text(phrases::PATRONI_DECIDES))]),
@@ -746,6 +764,7 @@ lessons! {
     lesson_38: "38", PUBLICATION, [as_processes: Extended, in_docker_18: Nightly];
     lesson_39: "39", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_40: "40", &[], [as_processes: Extended, in_docker_18: Nightly];
+    lesson_51: "51", LOSE_NOTHING, [as_processes: Extended, in_docker_18: Nightly];
     lesson_58: "58", BUILD_A_STANDBY, [as_processes: Extended, in_docker_18: Nightly];
     lesson_59: "59", FAIL_OVER, [as_processes: Extended, in_docker_18: Nightly];
     lesson_60: "60", SUBSCRIBE, [as_processes: Extended, in_docker_18: Nightly];

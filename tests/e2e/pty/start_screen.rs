@@ -45,7 +45,7 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
         phrases::OPEN_SANDBOX,
         "Try a drill",
         "Browse all lessons",
-        "0 of 12",
+        "0 of 13",
         "0 of 9",
         "Multi-master",
     ] {

@@ -19,6 +19,7 @@ SELECT json_build_object(
   'is_primary', NOT pg_is_in_recovery(),
   'rule', current_setting('synchronous_standby_names'),
   'sync_states', (SELECT coalesce(json_object_agg(application_name, sync_state), '{}') FROM pg_stat_replication),
+  'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
   'archives', current_setting('archive_mode') <> 'off',
   'has_archived', (SELECT archived_count > 0 FROM pg_stat_archiver),
   'items', CASE WHEN to_regclass('replab.items') IS NOT NULL
@@ -30,6 +31,7 @@ struct Server {
     rule: String,
     /// For each connected standby.
     sync_states: BTreeMap<String, String>,
+    is_paused: bool,
     archives: bool,
     has_archived: bool,
     /// The rows of the table that several primaries share.
@@ -55,8 +57,13 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
         "region down zb" => sync_state("s2") == Some("quorum"),
         "thaw s1" | "region up zb" => p.is_some() && !servers.contains_key("s1"),
         "commit local" => p.is_some_and(|p| !p.rule.is_empty()),
-        "kill p" => p.is_some(),
+        "kill p" | "write 1" => p.is_some(),
         "failover" | "lease skip" | "start p" => p.is_none(),
+
+        "set recovery_min_apply_delay 500ms on s1" => sync_state("s1") == Some("async"),
+        "sync any 2 (s1, s2)" => sync_state("s1").and(sync_state("s2")).is_some(),
+        "commit remote_apply" | "replay pause s1" => p.is_some_and(|p| p.rule.contains('2')),
+        "replay resume s1" => servers.get("s1").is_some_and(|s1| s1.is_paused),
 
         "backup" => servers.values().any(|server| server.archives),
         // A backup ends when its last segment has been archived.
@@ -64,12 +71,13 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
             servers.values().any(|server| server.has_archived)
         }
 
-        "watch SELECT id, value FROM replab.items" => ["a", "b", "c"].into_iter().all(is_primary),
+        "write 1 by a" | "kill c" => ["a", "b", "c"].into_iter().all(is_primary),
         "conflict update-update a b" | "conflict-policy last-writer" => is_primary("a") && is_primary("b"),
         "resolve a b keep a" => primary("a").zip(primary("b")).is_some_and(|(a, b)| a.items != b.items),
 
         "sync first 1 (eu1) in eu" => is_standby("eu1"),
         "region cut ap" => primary("ap").is_some_and(|ap| ap.rule.is_empty()),
+        "write 1 by eu" => is_primary("eu"),
         "region heal ap" | "verify" => servers.values().any(|server| server.is_primary),
         _ => panic!("the suggestion of `{command}` needs a check"),
     }
