@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use replab::app::sandboxes::prepare_view;
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
@@ -123,8 +124,9 @@ fn every_suggestion_has_a_check_that_can_fail() {
 }
 
 /// Follows a sandbox's suggestions in their order, and checks each while it is shown.
-async fn follow_suggestions(harness: Harness) {
+async fn follow_suggestions(harness: Harness, has_readers: bool) {
     let mut walk = Walk::begin(harness, 0).await;
+    prepare_view(&mut walk.view.borrow_mut(), &walk.lab().shared.topology, has_readers).unwrap();
     let count = walk.view.borrow().suggestions.as_ref().unwrap().list.len();
     for index in 0..count {
         while walk.open_suggestion().is_none() || walk.view.borrow().suggestions.as_ref().unwrap().at != index {
@@ -155,12 +157,14 @@ async fn suggestions_are_true_in_their_own_order() {
         topologies.push(replab_scenario::load_topology(name.as_ref()).unwrap());
     }
 
-    for topology in topologies {
+    let read_replicas = (Topology::primary_with_standbys(2), true);
+    let sandboxes = topologies.into_iter().map(|topology| (topology, false));
+    for (topology, has_readers) in sandboxes.chain([read_replicas]) {
         let started = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default());
         let Some(harness) = Box::pin(started).await else {
             return;
         };
-        Box::pin(follow_suggestions(harness)).await;
+        Box::pin(follow_suggestions(harness, has_readers)).await;
     }
 
     let topology = Topology::under_patroni(PatroniPlan {
@@ -168,6 +172,6 @@ async fn suggestions_are_true_in_their_own_order() {
         haproxy: false,
     });
     if let Some(harness) = Harness::under_patroni(INSTALLED, (topology, WriterPlan::default()), None).await {
-        Box::pin(follow_suggestions(harness)).await;
+        Box::pin(follow_suggestions(harness, false)).await;
     }
 }
