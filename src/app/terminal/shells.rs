@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::path::PathBuf;
 use std::process::ExitStatus;
 
 use pty_process::{OwnedReadPty, OwnedWritePty, Size};
@@ -99,7 +100,8 @@ impl Shells {
     fn spawn(&self, lab_id: &str, screen: &ShellScreen) -> Result<RunningShell, Box<dyn Error>> {
         let (pty, pts) = pty_process::open()?;
         pty.resize(size_of_screen(screen))?;
-        let child = pty_process::Command::new(std::env::current_exe()?)
+        let child = pty_process::Command::new(running_program()?)
+            .arg0("replab")
             .args(["shell", "--lab", lab_id, &screen.node.to_string()])
             .env("TERM", shell_keys::TERM)
             .env_remove("COLUMNS")
@@ -230,6 +232,17 @@ impl Shells {
                 }
             }
         }
+    }
+}
+
+/// A path that starts this program, even after a rebuild has replaced its file. Without `/proc`, as on a Mac, the
+/// program's path leads to the new file.
+fn running_program() -> std::io::Result<PathBuf> {
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() {
+        Ok(link)
+    } else {
+        std::env::current_exe()
     }
 }
 

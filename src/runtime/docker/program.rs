@@ -121,9 +121,6 @@ fn relay_image_contents(engine_arch: &str, program_override: Option<&Path>) -> R
         .find(|(engine_name, _)| *engine_name == engine_arch)
         .map_or(engine_arch, |(_, rust_name)| rust_name);
 
-    // Other programs are next to the file itself, not next to a link to it.
-    let this_program = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
-
     if let Some(file) = env::var_os(RELAY_VAR)
         && !file.is_empty()
     {
@@ -134,6 +131,9 @@ fn relay_image_contents(engine_arch: &str, program_override: Option<&Path>) -> R
         return running_program_contents(program_override.unwrap_or(Path::new("/proc/self/exe")))
             .map_err(|err| runtime_error(OPERATION, format!("this program can't be read: {err}")));
     }
+
+    // Other programs are next to the file itself, not next to a link to it.
+    let this_program = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
 
     // Release archives have the programs for other machines in the directory `relays`.
     let name = format!("replab-linux-{arch}");

@@ -178,6 +178,27 @@ fn read_only_refuses_the_pane() {
 }
 
 #[lab_test]
+fn shell_opens_after_a_rebuild_has_replaced_the_program() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let program = env.path().join("replab");
+    std::fs::copy(env!("CARGO_BIN_EXE_replab"), &program).unwrap();
+
+    let words = [program.to_str().unwrap(), "up", "--standbys", "0"];
+    let words = words.into_iter().map(str::to_owned).chain(env.backend.args());
+    let mut terminal = Terminal::start_program(&env, &[], words.collect(), SMALL);
+    terminal.until_text(phrases::LIVE);
+    std::fs::remove_file(&program).unwrap();
+    std::fs::write(&program, "a new build").unwrap();
+
+    enter(&mut terminal, "p");
+    terminal.keys(LEAVE);
+    terminal.until_no(phrases::LEAVE_SHELL);
+    leave(&env, &mut terminal);
+}
+
+#[lab_test]
 fn pane_says_why_the_shell_did_not_start() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
