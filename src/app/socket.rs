@@ -2,6 +2,7 @@
 //! first line has the version. Only this user and root are served. Bad requests are refused before the lab sees them;
 //! valid ones become messages like any other.
 
+mod address;
 mod directory;
 mod shell;
 
@@ -14,6 +15,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use address::ShortPath;
 pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::Actor;
@@ -263,7 +265,7 @@ impl CommandSocket {
     pub fn open(dir: &Path, lab: &str, age: Stamp, description: String) -> io::Result<Self> {
         create_private_dir(dir)?;
         let path = dir.join(format!("{lab}.{EXTENSION}"));
-        let listener = UnixListener::bind(&path)?;
+        let listener = UnixListener::bind(&ShortPath::to(&path)?.path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
         fs::write(
             path.with_extension(OWNER_EXTENSION),

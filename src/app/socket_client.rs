@@ -89,7 +89,7 @@ impl LabConnection {
     }
 
     async fn connect(lab: &str, path: &Path, body: RequestBody) -> Result<Self> {
-        let stream = UnixStream::connect(path)
+        let stream = UnixStream::connect(&socket::ShortPath::to(path)?.path)
             .await
             .wrap_err_with(|| format!("can't reach lab {lab}"))?;
         let process = stream.peer_cred().ok().and_then(|peer| Pid::from_raw(peer.pid()?));

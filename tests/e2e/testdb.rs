@@ -74,6 +74,19 @@ fn output(command: &mut Command) -> (i32, String, String) {
     (output.status.code().unwrap(), out, err)
 }
 
+#[lab_test]
+fn state_directory_may_be_too_long_for_a_socket() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let state = env.path().join("long".repeat(30));
+    let mut command = testdb(&env, "", r#"sql "$REPLICA_DATABASE_URL" -c 'SHOW cluster_name'"#);
+    let (code, out, err) = output(command.env("XDG_STATE_HOME", &state));
+
+    assert_eq!((code, out.as_str()), (0, "s1"), "{err}");
+    assert_eq!(std::fs::read_dir(state.join("replab/run")).unwrap().count(), 0);
+}
+
 #[lab_test(short)]
 fn test_suite_gets_a_plain_server_with_a_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use replab_runtime::{Leftover, Owner, owner};
 
-use super::{EXTENSION, OWNER_EXTENSION, PASSFILE_EXTENSION};
+use super::{EXTENSION, OWNER_EXTENSION, PASSFILE_EXTENSION, ShortPath};
 use crate::app::files;
 
 /// The leftover kind for sockets.
@@ -40,7 +40,7 @@ fn list_lab_sockets(dir: &Path) -> Vec<(String, PathBuf)> {
 }
 
 fn accepts_connections(path: &Path) -> bool {
-    std::os::unix::net::UnixStream::connect(path).is_ok()
+    ShortPath::to(path).is_ok_and(|short| std::os::unix::net::UnixStream::connect(&short.path).is_ok())
 }
 
 /// All sockets, each marked as alive or not. One that doesn't respond may belong to another machine's lab, so it counts
