@@ -96,7 +96,7 @@ struct ProgramOutput {
 
 impl Schema {
     /// Reads the file and those that it includes, so that an error is reported before any server starts. Prints
-    /// a warning for each that may be incomplete.
+    /// a warning for each that is empty or may be incomplete.
     pub fn read(path: &Path) -> color_eyre::Result<Self> {
         let unreadable = |error| UsageError(input::describe_read_error(path, &error));
         let form = match input::open(path).map_err(unreadable)? {

@@ -84,6 +84,7 @@ impl Roles {
 pub struct Scanner {
     state: State,
     ends_in_statement: bool,
+    has_commands: bool,
 }
 
 /// What is open at a position between two statements.
@@ -142,6 +143,7 @@ impl Scanner {
             match token {
                 _ if was_in_copy_data => state.is_in_copy_data = token != b"\\.\n",
                 [b'\\', command @ ..] => {
+                    self.has_commands = true;
                     if let Some(directive) = state.note_meta_command(command) {
                         directives.push((start..at, directive));
                     }
@@ -164,6 +166,7 @@ impl Scanner {
                 [b'/', b'*', ..] => {}
                 [byte] if byte.is_ascii_whitespace() => {}
                 _ => {
+                    self.has_commands = true;
                     if tokens.is_empty() {
                         statement_start = start;
                     }
@@ -193,6 +196,11 @@ impl Scanner {
             length: complete_length,
             directives,
         }
+    }
+
+    /// Whether there was anything but white space and comments.
+    pub fn has_commands(&self) -> bool {
+        self.has_commands
     }
 
     /// What is open after the last part.

@@ -19,7 +19,7 @@ const RESTRICT_SINCE: [(&str, u32); 3] = [("15", 14), ("16", 10), ("17", 6)];
 pub(super) struct Script {
     origins: Vec<Origin>,
     pub roles: Roles,
-    /// One for each file that may be incomplete.
+    /// One for each file that is empty or may be incomplete.
     pub warnings: Vec<String>,
 }
 
@@ -133,6 +133,12 @@ impl Writer<'_> {
             self.append_part(part, &complete)?;
             lines_before += count_lines(part.text);
             text.drain(..complete.length);
+        }
+
+        // An included file may well be a placeholder.
+        if depth == 0 && !scanner.has_commands() {
+            let warning = format!("{}: the file has no SQL, so nothing is loaded from it", path.display());
+            self.script.warnings.push(warning);
         }
 
         let position = format!("{}:{lines_before}", path.display());

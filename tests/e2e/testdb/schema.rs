@@ -108,6 +108,23 @@ fn file_that_psql_loads_gets_only_a_warning() {
 }
 
 #[lab_test]
+fn file_without_sql_gets_a_warning() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    for (file, text, has_warning) in [
+        ("empty.sql", "", true),
+        ("comments.sql", "\u{feff}-- To do.\r\n\r\n/* Later. */", true),
+        ("parent.sql", "\\ir empty.sql\n", false),
+    ] {
+        write(&env, file, text);
+        let (code, _, err) = output(&mut testdb(&env, &format!("--standbys 0 --schema {file}"), "true"));
+        assert_eq!((code, err.contains("warning: ")), (0, has_warning), "{file}: {err}");
+    }
+}
+
+#[lab_test]
 fn unreadable_file_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     write(&env, "picture.sql", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
