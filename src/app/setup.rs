@@ -6,7 +6,6 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, eyre};
@@ -28,6 +27,7 @@ use crate::cli::{GlobalOptions, RelaysChoice};
 pub(super) mod capacity;
 pub(super) mod failed_pull;
 mod image;
+mod questions;
 mod requirements;
 mod search;
 pub(super) mod tools;
@@ -35,9 +35,11 @@ mod version_gap;
 mod waiting;
 
 pub use image::Pull;
+use questions::{DefaultAnswer, confirm};
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
 pub use search::find_runtime;
 pub use version_gap::VersionGap;
+pub use waiting::{connect_patiently, describe_with_advice};
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
@@ -213,7 +215,7 @@ async fn fetch_if_necessary(
         Some(answer) => answer,
         None if client.installs_system_wide() => {
             let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
-            confirm(question).await == Some(true)
+            confirm(&question, DefaultAnswer::No).await == Some(true)
         }
         None => true,
     };
@@ -361,23 +363,6 @@ fn print_notice(common: &GlobalOptions, text: &str) {
 
 pub(super) fn aborted_check_error() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
-}
-
-/// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit
-/// doesn't block on it.
-async fn confirm(question: String) -> Option<bool> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return None;
-    }
-
-    let answer = tokio::task::spawn_blocking(move || prompt_yes_no(&question)).await;
-    Some(answer.unwrap_or(false))
-}
-
-fn prompt_yes_no(question: &str) -> bool {
-    let mut answer = String::new();
-    let asked = write!(io::stderr(), "{question} [Y/n] ").and_then(|()| io::stdin().read_line(&mut answer));
-    asked.is_ok() && !answer.trim().to_ascii_lowercase().starts_with('n')
 }
 
 /// Prints the phases of slow work on standard error.

@@ -23,6 +23,7 @@ use crate::{Owner, Result, RuntimeEvent, lock_ignoring_poison};
 mod archive;
 mod builds;
 mod confine;
+mod connect_error;
 mod connection;
 mod container;
 mod exec;
@@ -61,7 +62,8 @@ mod tunnel;
 mod watch;
 
 pub use builds::{BUILD, abandoned_builds, remove_build};
-pub use connection::{ConnectError, Engine, EngineState};
+pub use connect_error::{ConnectError, EngineState};
+pub use connection::Engine;
 pub use image::{Image, ImageChoice, find_image};
 pub use leftovers::{has_running_containers, list_cached_images, list_leftovers, remove};
 pub use podman::how_to_use_podman;

@@ -57,7 +57,9 @@ phrases! {
     "src/app/setup/search.rs" {
         PULL_FAILED = "Docker couldn't download its image, so the nodes run as processes.";
         USING_PROGRAMS = "using the programs in";
-        DOCKER_STOPPED = "Docker is installed but not running";
+    }
+    "src/runtime/docker/connect_error.rs" {
+        DOCKER_STOPPED = "Docker isn't running";
     }
     "src/app/setup/waiting.rs" {
         STOP_WAITING = "press Enter to stop waiting";

@@ -41,7 +41,7 @@ impl VmEngine {
         Some(engine)
     }
 
-    /// Starts a machine that is stopped, as its user would.
+    /// Starts a machine that is stopped or paused, as its user would.
     pub fn switch_on(&mut self) {
         writeln!(self.proxy.stdin.as_mut().unwrap()).unwrap();
     }

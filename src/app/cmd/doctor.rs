@@ -16,8 +16,8 @@ use super::clean::{filter_orphaned, find_leftovers};
 use crate::app::print::{print, print_json};
 use crate::app::setup::tools::{LocalTool, find_local_tool};
 use crate::app::setup::{
-    LocalPrograms, Pull, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
-    find_local_programs, format_hint_suffix, progress_printer,
+    LocalPrograms, Pull, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, connect_patiently,
+    describe_with_advice, docker_runtime, find_local_programs, progress_printer,
 };
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
@@ -80,7 +80,7 @@ pub async fn run(common: &GlobalOptions) -> Result<u8> {
 
 async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let required = Requirements::from_options(common, RuntimeNeeds::default())?;
-    let engine = Engine::connect().await;
+    let engine = connect_patiently(common).await;
     let dirs = paths::xdg_base_dirs()?;
     let mut checks = vec![engine_check(&required, &engine, &dirs)];
     if let Ok(engine) = &engine {
@@ -329,7 +329,7 @@ pub struct RuntimePreview {
     pub usable: bool,
     /// Whether the user has a choice: processes work, and Docker only needs an image.
     pub offers_docker: bool,
-    /// That Docker is stopped or starting, and what to do about it.
+    /// That Docker is stopped or isn't ready, and what to do about it.
     pub docker_notice: Option<String>,
     /// Whether a lab will wait for that engine.
     pub waits_for_docker: bool,
@@ -399,16 +399,9 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Connect
     })
 }
 
-/// The preview for an engine that is stopped or starting.
+/// The preview for an engine that is stopped or isn't ready.
 fn preview_without_running_engine(required: &Requirements<'_>, error: &ConnectError) -> Result<RuntimePreview> {
-    let docker_notice = Some(if error.state == EngineState::Stopped {
-        format!(
-            "Docker is installed but not running{}.",
-            format_hint_suffix(&error.cause)
-        )
-    } else {
-        "Docker isn't responding yet.".to_owned()
-    });
+    let docker_notice = Some(format!("{}.", describe_with_advice(error)));
     if required.allows_process_runtime() && has_installed_programs(required, &paths::xdg_base_dirs()?) {
         return Ok(RuntimePreview {
             docker_notice,

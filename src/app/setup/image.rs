@@ -7,8 +7,8 @@ use replab_runtime::docker::{self, Engine, Image, ImageChoice, PullError, PullPr
 use replab_runtime::{Dirs, RuntimeError};
 
 use super::{
-    LocalPrograms, Requirements, capacity, confirm, failed_pull, find_local_programs, format_hint_suffix, print_notice,
-    progress_printer, waiting,
+    DefaultAnswer, LocalPrograms, Requirements, capacity, confirm, failed_pull, find_local_programs,
+    format_hint_suffix, print_notice, progress_printer, waiting,
 };
 
 const PULL_BAR: &str = "{msg:11} [{wide_bar}] {decimal_bytes:>9} of {decimal_total_bytes:9} {elapsed:>4}";
@@ -167,7 +167,7 @@ async fn build_image(
         common,
         &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"),
     );
-    if confirm("Build it now?".to_owned()).await == Some(false) {
+    if confirm("Build it now?", DefaultAnswer::Yes).await == Some(false) {
         return Err(why.with_hint("you chose not to build it"));
     }
 

@@ -115,7 +115,7 @@ impl Search<'_> {
         };
 
         let search = Box::pin(image::find(&self.required, &engine));
-        match waiting::for_slow_engine(&self.required, search).await {
+        match waiting::for_slow_engine(&self.required, &engine, search).await {
             Ok(Some(image)) => self.try_image(&engine, image).await,
             Ok(None) => match Pull::for_lab(&self.required, &self.dirs) {
                 Pull::Postponed => Err(WhyNotDocker::PullPostponed(Box::new(engine))),
@@ -130,10 +130,10 @@ impl Search<'_> {
         self.error
             .tried
             .push(describe_runtime_error("docker", &failure.error.cause));
-        match failure.error.state {
-            EngineState::Stopped => WhyNotDocker::Failed("Docker is installed but not running".to_owned()),
-            EngineState::Unusable if Engine::is_absent() => WhyNotDocker::NotExpected,
-            EngineState::Starting | EngineState::Unusable => WhyNotDocker::Failed("Docker isn't reachable".to_owned()),
+        if failure.error.state == EngineState::Unusable && Engine::is_absent() {
+            WhyNotDocker::NotExpected
+        } else {
+            WhyNotDocker::Failed(failure.error.summary())
         }
     }
 
@@ -152,7 +152,7 @@ impl Search<'_> {
     async fn try_image(&mut self, engine: &Engine, image: Image) -> Result<Found, WhyNotDocker> {
         let info = self.info("docker", image.name.clone());
         let checks = checked_docker_runtime(&self.required, engine, image, &self.lab, self.probes);
-        match waiting::for_slow_engine(&self.required, Box::pin(checks)).await {
+        match waiting::for_slow_engine(&self.required, engine, Box::pin(checks)).await {
             Ok(runtime) => Ok((runtime, info)),
             Err(why) => Err(self.record_docker_failure(&why)),
         }

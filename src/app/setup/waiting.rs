@@ -1,27 +1,28 @@
-//! Waits for a Docker engine that is stopped, waking or slow. A person at the terminal can end any such wait with Enter.
+//! Waits for a Docker engine that is stopped, paused, waking or slow. A person at the terminal can end any such wait with Enter.
 
-use std::io::{self, IsTerminal as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use replab_runtime::docker::{ConnectError, Engine, EngineState};
 use replab_runtime::{Dirs, RuntimeError};
-use rustix::termios::{QueueSelector, tcflush};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use super::questions::{self, discard_typed_input, is_yes, typed_line};
 use super::{LocalPrograms, Requirements, find_local_programs, format_hint_suffix, print_notice};
 use crate::app::print::{print_error, print_message};
+use crate::cli::GlobalOptions;
 
 /// An engine that is awake answers well within this.
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// How long a run without a person gives a waking engine.
 const UNATTENDED_TIMEOUT: Duration = Duration::from_mins(1);
-const INPUT_INTERVAL: Duration = Duration::from_millis(50);
+/// An engine whose answer differs every time must not flood the terminal.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 const WAITING_FOR_DOCKER: &str = "waiting for Docker to respond";
 
 /// Whether the lab may wait for a person, or ask them a question.
 pub(super) fn is_attended(required: &Requirements<'_>) -> bool {
-    required.needs.has_screen && io::stdin().is_terminal() && io::stderr().is_terminal()
+    required.needs.has_screen && questions::has_terminal()
 }
 
 /// Why the lab has no connection to an engine.
@@ -31,7 +32,7 @@ pub(super) struct NotConnected {
     pub agrees_to_fetch: Option<bool>,
 }
 
-/// Connects to the engine. Unless an installed PostgreSQL will do, it waits for one that is starting, and also for one
+/// Connects to the engine. Unless an installed PostgreSQL will do, it waits for one that isn't ready, and also for one
 /// that is stopped if a person can start it.
 pub(super) async fn connect(required: &Requirements<'_>, dirs: &Dirs) -> Result<Engine, NotConnected> {
     let error = match Engine::try_connect().await {
@@ -50,18 +51,66 @@ pub(super) async fn connect(required: &Requirements<'_>, dirs: &Dirs) -> Result<
 
     match (error.state, is_attended(required)) {
         _ if matches!(alternative, Some(LocalPrograms::Installed(_))) => Err(without_answer(error)),
-        (EngineState::Stopped, true) => wait_for_start(required, error, alternative).await,
-        (EngineState::Starting, true) => {
-            let connected = until_enter(WAITING_FOR_DOCKER, Engine::connect_when_ready()).await;
-            connected.unwrap_or(Err(error)).map_err(without_answer)
-        }
-        (EngineState::Starting, false) => {
-            print_notice(required.common, WAITING_FOR_DOCKER);
-            let connected = timeout(UNATTENDED_TIMEOUT, Engine::connect_when_ready()).await;
-            connected.unwrap_or(Err(error)).map_err(without_answer)
-        }
-        (EngineState::Stopped, false) | (EngineState::Unusable, _) => Err(without_answer(error)),
+        (EngineState::Unusable, _) | (EngineState::Stopped, false) => Err(without_answer(error)),
+        (_, true) => wait_with_person(required, error, alternative).await,
+        (_, false) => wait_unattended(required.common, error).await.map_err(without_answer),
     }
+}
+
+/// Connects to the engine for `replab doctor`. A silent engine gets as much time as in a lab without a person, but an
+/// error that the engine answers with is the result.
+pub async fn connect_patiently(common: &GlobalOptions) -> Result<Engine, RuntimeError> {
+    let connected = match Engine::try_connect().await {
+        Err(error) if error.state == EngineState::Starting => wait_unattended(common, error).await,
+        connected => connected,
+    };
+    connected.map_err(|error| error.cause)
+}
+
+/// Retries the connection, and reports when the reason for its failure changes.
+struct Retries {
+    last_error: ConnectError,
+    /// The summary that was last reported.
+    reported: String,
+    reported_at: Instant,
+}
+
+impl Retries {
+    /// Starts with an error that the caller reports.
+    fn after(error: ConnectError) -> Self {
+        Self {
+            reported: error.summary(),
+            reported_at: Instant::now(),
+            last_error: error,
+        }
+    }
+
+    async fn connect(&mut self, report: impl Fn(&str)) -> Result<Engine, ConnectError> {
+        Engine::connect_when_ready(|error| {
+            if error.summary() != self.reported && self.reported_at.elapsed() >= REPORT_INTERVAL {
+                report(&describe_with_advice(&error));
+                self.reported = error.summary();
+                self.reported_at = Instant::now();
+            }
+            self.last_error = error;
+        })
+        .await
+    }
+}
+
+/// The engine's state, its socket, its answer, and what to do about it.
+pub fn describe_with_advice(error: &ConnectError) -> String {
+    format!("{}{}", error.summary(), format_hint_suffix(&error.cause))
+}
+
+async fn wait_unattended(common: &GlobalOptions, error: ConnectError) -> Result<Engine, ConnectError> {
+    let report = |text: &str| print_notice(common, text);
+    report(&describe_with_advice(&error));
+    report(WAITING_FOR_DOCKER);
+
+    let mut retries = Retries::after(error);
+    let connected = timeout(UNATTENDED_TIMEOUT, retries.connect(report)).await;
+    connected.unwrap_or(Err(retries.last_error))
 }
 
 /// The binaries that the lab could use instead.
@@ -72,14 +121,14 @@ pub(super) fn alternative_to_docker(required: &Requirements<'_>, dirs: &Dirs) ->
     find_local_programs(required, dirs).ok()
 }
 
-/// Says how to start the engine, and offers the alternative while it waits. Only a "y" accepts that.
-async fn wait_for_start(
+/// Says how to get the engine going, and offers the alternative while it waits. Only a "y" accepts that.
+async fn wait_with_person(
     required: &Requirements<'_>,
     error: ConnectError,
     alternative: Option<LocalPrograms>,
 ) -> Result<Engine, NotConnected> {
-    let how_to_start = format_hint_suffix(&error.cause);
-    let _ = print_message(&format!("Docker is installed but not running{how_to_start}"));
+    discard_typed_input();
+    let _ = print_message(&describe_with_advice(&error));
     let _ = print_message("waiting for Docker; the lab will open as soon as it is up");
 
     let wanted = required.version_requirement();
@@ -98,18 +147,22 @@ async fn wait_for_start(
         }
         Some(LocalPrograms::Installed(_)) | None => "Press Enter to stop waiting. ".to_owned(),
     };
-    discard_typed_input();
     let _ = print_error(&prompt);
 
+    let report = |text: &str| {
+        let _ = print_error("\n");
+        let _ = print_message(text);
+        let _ = print_error(&prompt);
+    };
+    let mut retries = Retries::after(error);
     tokio::select! {
-        connected = Engine::connect_when_ready() => {
+        connected = retries.connect(report) => {
             discard_typed_input();
             let _ = print_error("\n");
             connected.map_err(|error| NotConnected { error, agrees_to_fetch: None })
         }
         answer = typed_line() => {
-            let agrees = answer.trim().to_ascii_lowercase().starts_with('y');
-            Err(NotConnected { error, agrees_to_fetch: Some(agrees) })
+            Err(NotConnected { error: retries.last_error, agrees_to_fetch: Some(is_yes(&answer)) })
         }
     }
 }
@@ -117,6 +170,7 @@ async fn wait_for_start(
 /// Runs requests to the engine. If they take long, it tells a person so, and lets them stop waiting.
 pub(super) async fn for_slow_engine<T>(
     required: &Requirements<'_>,
+    engine: &Engine,
     mut work: impl Future<Output = Result<T, RuntimeError>> + Unpin,
 ) -> Result<T, RuntimeError> {
     if !is_attended(required) {
@@ -127,7 +181,8 @@ pub(super) async fn for_slow_engine<T>(
         return result;
     }
     let stopped = || Err(RuntimeError::new("wait for Docker", "you stopped waiting"));
-    until_enter(WAITING_FOR_DOCKER, work).await.unwrap_or_else(stopped)
+    let notice = format!("{WAITING_FOR_DOCKER} at {}", engine.address());
+    until_enter(&notice, work).await.unwrap_or_else(stopped)
 }
 
 /// Prints what the lab is waiting for, and returns None if the user presses Enter before `work` is done.
@@ -139,21 +194,4 @@ pub(super) async fn until_enter<T>(notice: &str, work: impl Future<Output = T>) 
         result = work => Some(result),
         _ = typed_line() => None,
     }
-}
-
-/// A key that was pressed too early must not answer a question, or reach the lab's screen.
-fn discard_typed_input() {
-    let _ = tcflush(io::stdin(), QueueSelector::IFlush);
-}
-
-/// The next line from the terminal. It polls, because a blocked read couldn't be cancelled, and would take the first
-/// keys from the lab's screen.
-async fn typed_line() -> String {
-    while !rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0) {
-        sleep(INPUT_INTERVAL).await;
-    }
-
-    let mut line = [0; 256];
-    let length = rustix::io::read(io::stdin(), &mut line[..]).unwrap_or(0);
-    String::from_utf8_lossy(&line[..length]).into_owned()
 }

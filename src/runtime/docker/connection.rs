@@ -1,7 +1,5 @@
 //! Connects to the engine on this machine or another one.
 
-use std::io::ErrorKind;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +9,12 @@ use bollard::query_parameters::CreateContainerOptionsBuilder;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use tokio::sync::OnceCell;
 
-use super::failure::{Cause as _, ErrorContext as _, error_with_hint};
-use super::host::{self, DEFAULT_SOCKET, EngineHost};
+use super::connect_error::{ConnectError, EngineState, Failure, OPERATION, is_installed};
+use super::failure::{ErrorContext as _, error_with_hint};
+use super::host::{self, DEFAULT_SOCKET, EngineHost, HostSource};
 use super::ssh::SshForward;
-use super::system::System;
 use super::{network, podman};
-use crate::{Result, RuntimeError};
+use crate::Result;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// systemd starts Podman's service only when the first request arrives.
@@ -25,7 +23,6 @@ const PODMAN_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_API_VERSION: (usize, usize) = (1, 41);
-const OPERATION: &str = "connect to the Docker engine";
 
 /// A connection to a Docker engine.
 #[derive(Clone, Debug)]
@@ -39,33 +36,6 @@ pub struct Engine {
     _forward: Option<Arc<SshForward>>,
 }
 
-/// What keeps a connection to the engine from working.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EngineState {
-    /// It is installed on this machine, but isn't running.
-    Stopped,
-    /// Its socket accepts connections, but it doesn't answer yet. Docker Desktop does that while it starts or wakes.
-    Starting,
-    /// There is none, or waiting wouldn't help.
-    Unusable,
-}
-
-/// A failed connection to the engine.
-#[derive(Clone, Debug)]
-pub struct ConnectError {
-    pub state: EngineState,
-    pub cause: RuntimeError,
-}
-
-impl From<RuntimeError> for ConnectError {
-    fn from(cause: RuntimeError) -> Self {
-        Self {
-            state: EngineState::Unusable,
-            cause,
-        }
-    }
-}
-
 impl Engine {
     /// Connects to the engine that `docker` itself would use: `DOCKER_HOST`, else the current context, else the usual
     /// socket.
@@ -75,18 +45,23 @@ impl Engine {
 
     /// Like [`Self::connect`], but the error says whether waiting would help.
     pub async fn try_connect() -> Result<Self, ConnectError> {
-        Self::connect_to_host(host::configured_engine_host()?, CONNECT_TIMEOUT).await
+        Self::connect_to_configured_host(CONNECT_TIMEOUT).await
     }
 
-    /// Keeps trying for as long as the engine is stopped or starting, without a time limit.
-    pub async fn connect_when_ready() -> Result<Self, ConnectError> {
+    /// Keeps trying for as long as waiting may help, without a time limit. `on_failure` gets each failed attempt.
+    pub async fn connect_when_ready(mut on_failure: impl FnMut(ConnectError)) -> Result<Self, ConnectError> {
         loop {
             // Docker Desktop changes the context when it starts.
-            match Self::connect_to_host(host::configured_engine_host()?, REQUEST_TIMEOUT).await {
-                Err(error) if error.state != EngineState::Unusable => tokio::time::sleep(RETRY_INTERVAL).await,
+            match Self::connect_to_configured_host(REQUEST_TIMEOUT).await {
+                Err(error) if error.state != EngineState::Unusable => on_failure(error),
                 result => return result,
             }
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    async fn connect_to_configured_host(timeout: Duration) -> Result<Self, ConnectError> {
+        Self::connect_to_host(host::configured_engine_host()?, &host::configured_source(), timeout).await
     }
 
     /// Whether there is no Docker: none is installed, and no setting names one.
@@ -121,11 +96,12 @@ impl Engine {
 
     /// Connects to the engine behind this socket.
     pub async fn connect_to_socket(socket: &Path) -> Result<Self> {
-        let connected = Self::connect_to_host(EngineHost::Socket(socket.to_owned()), CONNECT_TIMEOUT).await;
+        let host = EngineHost::Socket(socket.to_owned());
+        let connected = Self::connect_to_host(host, &HostSource::Default, CONNECT_TIMEOUT).await;
         connected.map_err(|error| error.cause)
     }
 
-    async fn connect_to_host(host: EngineHost, timeout: Duration) -> Result<Self, ConnectError> {
+    async fn connect_to_host(host: EngineHost, source: &HostSource, timeout: Duration) -> Result<Self, ConnectError> {
         let (socket, forward) = match &host {
             EngineHost::Socket(path) => (path.clone(), None),
             EngineHost::Ssh(login) => {
@@ -135,11 +111,9 @@ impl Engine {
             EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
 
-        let docker = negotiate_version(&host, &socket, timeout).await.map_err(|error| {
-            let ConnectError { state, cause } = classify(&host, error);
-            let cause = podman::improve_hint(cause, &socket);
-            ConnectError { state, cause }
-        })?;
+        let docker = negotiate_version(&host, &socket, timeout)
+            .await
+            .map_err(|failure| failure.explain(&host, source))?;
 
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
@@ -242,48 +216,18 @@ impl Engine {
     }
 }
 
-/// Finds out from its socket why an engine hasn't answered.
-fn classify(host: &EngineHost, error: RuntimeError) -> ConnectError {
-    let EngineHost::Socket(socket) = host else {
-        return error.into();
-    };
-    match UnixStream::connect(socket).map_err(|error| error.kind()) {
-        Ok(_) => ConnectError {
-            state: EngineState::Starting,
-            cause: error,
-        },
-        Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused) if is_installed(socket) => {
-            let why = format!("it is installed but not running ({})", error.why);
-            ConnectError {
-                state: EngineState::Stopped,
-                cause: error_with_hint(OPERATION, why, System::current().how_to_start()),
-            }
-        }
-        Err(_) => error.into(),
-    }
-}
-
-/// Whether this socket belongs to an engine, even if it doesn't exist now. A stopped Docker Desktop leaves a link to it.
-fn is_installed(socket: &Path) -> bool {
-    socket != Path::new(DEFAULT_SOCKET) || socket.symlink_metadata().is_ok() || System::current().has_engine_program()
-}
-
-async fn negotiate_version(host: &EngineHost, socket: &Path, timeout: Duration) -> Result<Docker> {
+async fn negotiate_version(host: &EngineHost, socket: &Path, timeout: Duration) -> Result<Docker, Failure> {
     let timeout = if podman::owns_socket(socket) {
         timeout.max(PODMAN_CONNECT_TIMEOUT)
     } else {
         timeout
     };
-    let restart_hint = match host {
-        EngineHost::Socket(_) => System::current().how_to_restart(),
-        EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine is listening there",
-    };
 
-    let docker = build_client(host, socket, API_DEFAULT_VERSION)?;
+    let docker = build_client(host, socket, API_DEFAULT_VERSION).map_err(Failure::NoClient)?;
     tokio::time::timeout(timeout, docker.negotiate_version())
         .await
-        .map_err(|_| error_with_hint(OPERATION, format!("{host} isn't responding"), restart_hint))?
-        .map_err(|err| connect_error(host, &err))
+        .map_err(|_| Failure::Timeout)?
+        .map_err(Failure::Request)
 }
 
 /// Creates a client for this engine. As with `docker`, a TCP connection uses TLS only if there are certificates.
@@ -331,31 +275,6 @@ fn with_certificates(address: &str, _dir: &Path, _limit: u64, _version: &ClientV
         why,
         "install it again with its default features; or use ssh://USER@HOST",
     ))
-}
-
-fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
-    let engine_error = err.to_runtime_error(OPERATION);
-    match host {
-        EngineHost::Socket(_) => engine_error,
-        EngineHost::Ssh(login) => {
-            let why = format!(
-                "ssh reached {}, but the engine's socket {} did not answer",
-                login.to,
-                login.socket.display()
-            );
-            let hint = "log in there and try `docker ps`; if that works, its ssh server must allow AllowStreamLocalForwarding. \
-                        To use another socket: ssh://USER@HOST/run/user/1000/docker.sock";
-            error_with_hint(OPERATION, why, hint)
-        }
-        EngineHost::Tcp(..) => {
-            let hint = if engine_error.why.contains("certificate") || engine_error.why.contains("alert") {
-                "check that the certificates in DOCKER_CERT_PATH belong to this engine, and that DOCKER_HOST uses the name in the engine's certificate"
-            } else {
-                "check that an engine is listening there; if it needs certificates, set DOCKER_TLS_VERIFY=1"
-            };
-            error_with_hint(OPERATION, format!("{host}: {}", engine_error.why), hint)
-        }
-    }
 }
 
 /// Where the images are: in Docker's data directory or, since Docker 29, in containerd's. If Docker started containerd,
@@ -491,19 +410,16 @@ mod tests {
     async fn the_socket_tells_a_stopped_engine_from_a_starting_one() {
         let dir = tempfile::tempdir().expect("a directory");
         let socket = dir.path().join("docker.sock");
-        let connect = async || {
+        let state = async || {
             let host = EngineHost::Socket(socket.clone());
-            let connected = Engine::connect_to_host(host, Duration::from_millis(10)).await;
-            connected.expect_err("no engine")
+            let connected = Engine::connect_to_host(host, &HostSource::Default, Duration::from_millis(10)).await;
+            connected.expect_err("no engine").state
         };
 
-        let missing = connect().await;
-        assert_eq!(missing.state, EngineState::Stopped);
-        assert_eq!(missing.cause.hint.as_deref(), Some(System::current().how_to_start()));
-
+        assert_eq!(state().await, EngineState::Stopped);
         let listener = std::os::unix::net::UnixListener::bind(&socket).expect("a socket");
-        assert_eq!(connect().await.state, EngineState::Starting);
+        assert_eq!(state().await, EngineState::Starting);
         drop(listener);
-        assert_eq!(connect().await.state, EngineState::Stopped);
+        assert_eq!(state().await, EngineState::Stopped);
     }
 }

@@ -59,36 +59,75 @@ impl fmt::Display for EngineHost {
     }
 }
 
+/// What has chosen the engine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum HostSource {
+    /// No setting names an engine.
+    Default,
+    /// `DOCKER_HOST`, with its value.
+    Variable(String),
+    /// The Docker context of this name.
+    Context(String),
+}
+
+impl HostSource {
+    /// The engine's address together with the setting that names it, for messages.
+    pub(super) fn describe(&self, host: &EngineHost) -> String {
+        match self {
+            Self::Default => host.to_string(),
+            Self::Variable(_) => format!("{host} (from DOCKER_HOST)"),
+            Self::Context(name) => format!("{host} (from the Docker context {name})"),
+        }
+    }
+}
+
 pub(super) fn configured_engine_host() -> Result<EngineHost> {
+    resolve_engine_host(non_empty_variable, docker_config_dir().as_deref())
+}
+
+pub(super) fn configured_source() -> HostSource {
+    resolve_source(non_empty_variable, docker_config_dir().as_deref())
+}
+
+fn non_empty_variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn docker_config_dir() -> Option<PathBuf> {
     let usual = || etcetera::home_dir().ok().map(|home| home.join(".docker"));
-    let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
-    resolve_engine_host(
-        |name| env::var(name).ok().filter(|value| !value.is_empty()),
-        dir.as_deref(),
-    )
+    env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual)
+}
+
+fn resolve_source(env_var: impl Fn(&str) -> Option<String>, docker_config_dir: Option<&Path>) -> HostSource {
+    if let Some(host) = env_var("DOCKER_HOST") {
+        return HostSource::Variable(host);
+    }
+
+    match env_var("DOCKER_CONTEXT").or_else(|| current_context(docker_config_dir?)) {
+        Some(name) if name != "default" && docker_config_dir.is_some() => HostSource::Context(name),
+        _ => HostSource::Default,
+    }
 }
 
 fn resolve_engine_host(
     env_var: impl Fn(&str) -> Option<String>,
     docker_config_dir: Option<&Path>,
 ) -> Result<EngineHost> {
-    if let Some(host) = env_var("DOCKER_HOST") {
-        let certificates = if env_var("DOCKER_TLS_VERIFY").is_some() {
-            env_var("DOCKER_CERT_PATH")
-                .map(PathBuf::from)
-                .or_else(|| docker_config_dir.map(Path::to_owned))
-        } else {
-            None
-        };
-        let skips_tls_verify = certificates.is_none() && env_var("DOCKER_TLS").is_some();
+    match (resolve_source(&env_var, docker_config_dir), docker_config_dir) {
+        (HostSource::Variable(host), _) => {
+            let certificates = if env_var("DOCKER_TLS_VERIFY").is_some() {
+                env_var("DOCKER_CERT_PATH")
+                    .map(PathBuf::from)
+                    .or_else(|| docker_config_dir.map(Path::to_owned))
+            } else {
+                None
+            };
+            let skips_tls_verify = certificates.is_none() && env_var("DOCKER_TLS").is_some();
 
-        let host = parse(&host, "DOCKER_HOST", certificates)?;
-        return reject_unverified_tls(host, skips_tls_verify, "DOCKER_TLS");
-    }
-
-    let context = env_var("DOCKER_CONTEXT").or_else(|| current_context(docker_config_dir?));
-    match (context, docker_config_dir) {
-        (Some(name), Some(dir)) if name != "default" => host_of_docker_context(dir, &name),
+            let host = parse(&host, "DOCKER_HOST", certificates)?;
+            reject_unverified_tls(host, skips_tls_verify, "DOCKER_TLS")
+        }
+        (HostSource::Context(name), Some(dir)) => host_of_docker_context(dir, &name),
         _ => Ok(EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET))),
     }
 }

@@ -69,7 +69,7 @@ fn declining_homebrew_after_a_failed_pull_does_not_pull_again() {
     let Some(env) = bare_env_with("brew", BREW) else { return };
     let engine = EmptyEngine::start();
     let mut terminal = start(&env, &engine, &["up"]);
-    terminal.until_text("[Y/n]");
+    terminal.until_text("[y/N]");
     terminal.keys("n\r");
 
     assert_eq!((terminal.exit(), engine.pulls()), (4, 1));

@@ -4,7 +4,7 @@
     DOCKER_HOST=unix:///tmp/colima.sock replab up
 
 The containers are real. Only the ports of labs that were started through the new socket are forwarded.
-Press Enter to start a machine that is stopped.
+Press Enter to start a machine that is stopped, or to resume one that is paused.
 """
 
 import argparse
@@ -37,7 +37,8 @@ def main() -> None:
         if not machine.is_stopped:
             print("ready", flush=True)
         try:
-            sys.stdin.read()
+            while sys.stdin.readline():
+                proxy.is_paused = False
         finally:
             Path(args.socket).unlink(missing_ok=True)
 

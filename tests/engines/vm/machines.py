@@ -18,6 +18,8 @@ class Machine:
     clock_steps_back: bool = False
     # Whether its socket only appears after a line on standard input.
     is_stopped: bool = False
+    # Whether it answers every request with an error until there is a line on standard input.
+    is_paused: bool = False
     # How long after the first request it begins to answer.
     wake_delay_s: float = 0
     # Whether it has no image until a pull has succeeded. Nothing is really pulled.
@@ -40,6 +42,9 @@ MACHINES = {
     "mac-stopped": replace(MAC, is_stopped=True, wake_delay_s=1),
     # It stops its virtual machine after five idle minutes, and needs up to ten seconds to wake.
     "mac-asleep": replace(MAC, wake_delay_s=10),
+    # Its menu can pause it.
+    "mac-paused": replace(MAC, is_paused=True),
+    "mac-new": NEW_MAC,
     "mac-slow-pull": replace(NEW_MAC, pull_delay_s=12),
     "mac-full-disk": replace(NEW_MAC, pull_error="failed to extract layer: write /usr/lib: no space left on device"),
     "mac-rate-limit": replace(NEW_MAC, pull_error="unexpected status from HEAD request: 429 Too Many Requests"),

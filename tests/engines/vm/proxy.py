@@ -53,6 +53,7 @@ class Proxy:
         self.lock = threading.Lock()
         self.awake_at: float | None = None
         self.lacks_image = machine.lacks_image
+        self.is_paused = machine.is_paused
 
     def connect(self) -> socket.socket:
         server = socket.socket(socket.AF_UNIX)
@@ -104,7 +105,9 @@ class Proxy:
             is_pull = path.endswith("/images/create") and "fromImage" in parse_qs(urlsplit(url).query)
 
             self.wake()
-            if is_pull:
+            if self.is_paused:
+                respond(client, 503, {"message": "Docker Desktop is manually paused."})
+            elif is_pull:
                 self.pull(client)
             elif self.lacks_image and re.search("/images/.+/json$", path):
                 respond(client, 404, {"message": "No such image"})
