@@ -10,7 +10,7 @@ use crate::cluster::nodes::topology::RegionName;
 use crate::cluster::patroni::{Member, Service, ServiceState};
 use crate::{Group, Lab, Model, Node, NodeName};
 
-/// A fault in force.
+/// A fault in force. One of a single node begins as a `NodeFault`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// A fault of a link.
@@ -61,7 +61,19 @@ impl Fault {
 
     /// Whether it keeps this node's server from working.
     pub(crate) fn stops(&self, node: &NodeName) -> bool {
-        matches!(self, Self::Down(name) | Self::Frozen(name) if name == node)
+        match self {
+            Self::Down(name) | Self::Frozen(name) => name == node,
+            Self::Link(_)
+            | Self::Isolated(_)
+            | Self::CutOff(_)
+            | Self::ReplayPaused(_)
+            | Self::ReplayStopped(..)
+            | Self::AtRecoveryTarget(_)
+            | Self::Rival(_)
+            | Self::ArchiveFails(_)
+            | Self::SegmentLost(_)
+            | Self::Service(..) => false,
+        }
     }
 }
 
@@ -192,24 +204,56 @@ impl Lab {
     }
 }
 
-impl Group {
-    pub(crate) fn node_faults(&self) -> impl Iterator<Item = Fault> {
-        self.nodes.iter().filter_map(|n| match n.state {
-            NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
-            // Its restore has failed, and is about to remove it.
-            NodeState::Exited(_) if n.is_restored && n.sample.is_none() => None,
-            NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
-            // A restored copy is meant to pause at its target, so that is no fault.
-            NodeState::Created | NodeState::Running | NodeState::Unknown if n.is_restored => None,
-            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
-                Some(Fault::Rival(n.name.clone()))
-            }
-            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.replay_pause_reason(n)? {
-                PauseReason::User => Some(Fault::ReplayPaused(n.name.clone())),
-                PauseReason::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
-                PauseReason::Target => Some(Fault::AtRecoveryTarget(n.name.clone())),
-                PauseReason::Unknown => None,
-            },
+/// What is wrong with one node. [`Group::fault_of`] detects these.
+#[derive(Clone, Debug)]
+pub(crate) enum NodeFault {
+    Frozen,
+    Down,
+    Rival,
+    ReplayPaused(PauseReason),
+}
+
+impl NodeFault {
+    /// None if it is too early to report it.
+    fn into_fault(self, node: NodeName) -> Option<Fault> {
+        Some(match self {
+            Self::Frozen => Fault::Frozen(node),
+            Self::Down => Fault::Down(node),
+            Self::Rival => Fault::Rival(node),
+            Self::ReplayPaused(PauseReason::User) => Fault::ReplayPaused(node),
+            Self::ReplayPaused(PauseReason::Postgres(low)) => Fault::ReplayStopped(node, low.to_string()),
+            Self::ReplayPaused(PauseReason::Target) => Fault::AtRecoveryTarget(node),
+            Self::ReplayPaused(PauseReason::Unknown) => return None,
         })
+    }
+}
+
+impl Group {
+    /// The node's most serious fault.
+    pub(crate) fn fault_of(&self, node: &Node) -> Option<NodeFault> {
+        match node.state {
+            NodeState::Frozen => Some(NodeFault::Frozen),
+            // Its restore has failed, and is about to remove it.
+            NodeState::Exited(_) if node.is_restored && node.sample.is_none() => None,
+            NodeState::Exited(_) => Some(NodeFault::Down),
+            NodeState::Created | NodeState::Running | NodeState::Unknown => self.fault_while_running(node),
+        }
+    }
+
+    fn fault_while_running(&self, node: &Node) -> Option<NodeFault> {
+        if node.is_restored {
+            // A restored copy is meant to pause at its target, so that is no fault.
+            None
+        } else if self.is_rival_primary(node) {
+            Some(NodeFault::Rival)
+        } else {
+            self.replay_pause_reason(node).map(NodeFault::ReplayPaused)
+        }
+    }
+
+    pub(crate) fn node_faults(&self) -> impl Iterator<Item = Fault> {
+        self.nodes
+            .iter()
+            .filter_map(|node| self.fault_of(node)?.into_fault(node.name.clone()))
     }
 }

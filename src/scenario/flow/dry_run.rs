@@ -164,8 +164,6 @@ impl DryRun {
             self.forget_servers();
         }
 
-        let is_server_fault =
-            |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
         self.may_be_broken |= may_fail || self.lab.iter().any(|model| model.faults().iter().any(is_server_fault));
     }
 
@@ -536,5 +534,21 @@ pub fn set_replay_paused(node: &mut Node, paused: bool) {
     node.paused_by_user = paused;
     if let Some(sample) = &mut node.sample {
         sample.replay_paused = paused;
+    }
+}
+
+/// Whether the fault may leave something broken that a dry run doesn't show.
+fn is_server_fault(fault: &Fault) -> bool {
+    match fault {
+        Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_) => true,
+        Fault::Link(_)
+        | Fault::Isolated(_)
+        | Fault::CutOff(_)
+        | Fault::Frozen(_)
+        | Fault::ReplayStopped(..)
+        | Fault::AtRecoveryTarget(_)
+        | Fault::ArchiveFails(_)
+        | Fault::SegmentLost(_)
+        | Fault::Service(..) => false,
     }
 }

@@ -6,6 +6,7 @@ use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::{Command, CommandFacts};
 use crate::cluster::failover::lineage::RejoinedBy;
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
+use crate::cluster::faults::NodeFault;
 use crate::cluster::network::links::DirectionFaults;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::patroni::Patroni;
@@ -347,6 +348,16 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
     }
 }
 
+/// None if the lane shows the node as it would without the fault.
+fn state_with_fault(fault: NodeFault) -> Option<LaneState> {
+    match fault {
+        NodeFault::Frozen => Some(LaneState::Frozen),
+        NodeFault::Down => Some(LaneState::Down),
+        NodeFault::ReplayPaused(_) => Some(LaneState::ReplayPaused),
+        NodeFault::Rival => None,
+    }
+}
+
 fn standby_state(model: Model, node: &Node) -> LaneState {
     // This runs at every tick, and mostly no link has a fault.
     let faults = match model.upstream_of(node) {
@@ -358,8 +369,8 @@ fn standby_state(model: Model, node: &Node) -> LaneState {
         LaneState::Diverged
     } else if faults.iter().any(DirectionFaults::blocks) {
         LaneState::CutOff
-    } else if node.sample.as_ref().is_some_and(|sample| sample.replay_paused) {
-        LaneState::ReplayPaused
+    } else if let Some(state) = model.group.fault_of(node).and_then(state_with_fault) {
+        state
     } else if model.is_fetching_from_archive(node) {
         LaneState::FromArchive
     } else if node.receiver().is_none() {
