@@ -134,36 +134,23 @@ fn existing_nodes_are_only_started_by_launch() {
     assert_eq!(starters, [drive.join("halts.rs"), drive.join("member.rs")]);
 }
 
-/// A wildcard pattern elsewhere would silently ignore a new command.
+/// A wildcard pattern would silently ignore a new command, so the guide names every file that has one elsewhere.
 #[test]
 fn only_the_commands_module_matches_on_commands() {
     let modules = ["model/cluster/command", "model/commands"];
-    let families = [
-        "Command::",
-        "RuleCommand::",
-        "WorkloadCommand::",
-        "NodeCommand::",
-        "HandoverCommand::",
-        "MemberCommand::",
-        "LinkCommand::",
-        "LabCommand::",
-    ];
-    let mut wrong = Vec::new();
+    let guide = include_str!("../../docs/CONTRIBUTING.md");
+    let (_, recipe) = guide.split_once("## Add a command").unwrap();
+    let (recipe, _) = recipe.split_once("\n## ").unwrap();
 
-    for path in sources()
-        .iter()
-        .filter(|path| !modules.iter().any(|module| is_within(path, module)))
-    {
-        for (at, line) in code(path).lines().enumerate() {
-            let pattern = line.split_once("matches!(").map(|(_, after)| after).or_else(|| {
-                line.split_once("let ")
-                    .and_then(|(_, after)| after.split_once(" = "))
-                    .map(|(pattern, _)| pattern)
-            });
-            let is_other_type = |text: &str| text.contains("process::Command") || text.contains("CliCommand");
-            if pattern.is_some_and(|p| families.iter().any(|f| p.contains(f)) && !is_other_type(p)) {
-                wrong.push(format!("{}, line of code {}: {}", path.display(), at + 1, line.trim()));
-            }
+    let mut wrong = Vec::new();
+    for path in sources() {
+        let name = path.strip_prefix(ROOT).unwrap().to_str().unwrap();
+        if !modules.iter().any(|module| is_within(&path, module)) && !recipe.contains(name) {
+            wrong.extend(
+                command_patterns(&code(&path))
+                    .iter()
+                    .map(|line| format!("{name}: {line}")),
+            );
         }
     }
 
@@ -172,6 +159,81 @@ fn only_the_commands_module_matches_on_commands() {
         "ask `facts`, or a function of the command's module:\n{}",
         wrong.join("\n")
     );
+}
+
+#[test]
+fn command_patterns_are_told_from_expressions() {
+    for (code, is_pattern) in [
+        ("Command::Trace(_) => 1,", true),
+        ("Some(LabCommand::Reset) if is_open => 1,", true),
+        ("(group, Command::Rule(rule), _) => 1,", true),
+        ("Command::Why(_)\n    | Other => 1,", true),
+        ("MemberCommand::Follow {\n    standby,\n} => 1,", true),
+        ("if let Command::Rule(rule) = command {", true),
+        ("matches!(\n    command.inner(),\n    Command::Link(_)\n)", true),
+        ("1 => Command::Trace(trace),\n2 => other,", false),
+        (
+            "let is_one = matches!(a, 1) && command == LabCommand::Reset.into();",
+            false,
+        ),
+        ("CliCommand::Up(args) => 1,", false),
+    ] {
+        assert_eq!(!command_patterns(code).is_empty(), is_pattern, "{code}");
+    }
+}
+
+/// The rest of each line at which a pattern names a variant of `Command` or of one of its families.
+fn command_patterns(code: &str) -> Vec<&str> {
+    let families = include_str!("../../src/model/cluster/command.rs");
+    let is_name_part = |c: char| c.is_alphanumeric() || c == '_';
+
+    let mut found = Vec::new();
+    for (at, _) in code.match_indices("Command::") {
+        let before = code[..at].trim_end_matches(is_name_part);
+        let path = &code[before.len()..];
+        let (type_name, variant) = path.split_once("::").unwrap();
+        let is_ours = type_name == "Command" || families.contains(&format!(" {type_name} "));
+        if !is_ours || !variant.starts_with(char::is_uppercase) {
+            continue;
+        }
+
+        let is_in_matches = before
+            .rsplit_once("matches!")
+            .is_some_and(|(_, arguments)| after_brackets(arguments).is_none());
+        if is_in_matches || ends_as_pattern(variant.trim_start_matches(is_name_part)) {
+            found.extend(path.lines().next());
+        }
+    }
+    found
+}
+
+/// Whether this text, which follows a variant's name, leads to the end of a pattern.
+fn ends_as_pattern(text: &str) -> bool {
+    let mut rest = after_brackets(text).unwrap_or_default();
+    // The variant may stand in a tuple, or in another variant.
+    if rest.starts_with(", ") {
+        rest = rest.trim_start_matches(|c| !matches!(c, ')' | '\n'));
+    }
+    let rest = rest.trim_start_matches([')', ']']).trim_start();
+    ["=>", "| ", "if ", "= "].iter().any(|end| rest.starts_with(end))
+}
+
+/// The text after the brackets that it begins with, if any. None if they aren't closed.
+fn after_brackets(text: &str) -> Option<&str> {
+    if !text.starts_with('(') && !text.starts_with(" {") {
+        return Some(text);
+    }
+
+    let mut depth = 0;
+    for (at, character) in text.char_indices() {
+        match character {
+            '(' | '{' => depth += 1,
+            ')' | '}' if depth == 1 => return Some(&text[at + 1..]),
+            ')' | '}' => depth -= 1,
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Lessons name panels in italics (*Replication*) and keys in backticks.

@@ -277,3 +277,17 @@ proptest! {
         }
     }
 }
+
+/// A row that forgot `free_text_from` would show what its user has typed to everyone who watches the lab.
+#[test]
+fn a_command_that_takes_any_text_declares_it() {
+    let mut with_free_text = 0;
+    for example in EXAMPLES {
+        let Ok(command) = format!("{example} /* private */").parse::<Command>() else {
+            continue;
+        };
+        assert!(!command.without_free_text().contains("private"), "{command}");
+        with_free_text += 1;
+    }
+    assert!(with_free_text >= 5);
+}

@@ -61,7 +61,7 @@ pub use shell::ShellCommand;
 pub use shell_line::ShellLine;
 pub use subscriptions::SubscriptionCommand;
 pub use suggestion::{Synonyms, closest_spelling, meanings_of};
-pub use syntax::CommandSpec;
+pub use syntax::{CommandSpec, VerbProperties};
 pub use trace::TraceCommand;
 pub use watch::{WATCH_EXAMPLE, WatchCommand};
 pub use why::WhyCommand;
@@ -164,6 +164,15 @@ impl Command {
     pub const HEAL: Self = Self::Link(LinkCommand::HealAll);
     /// Reads every node, and compares the rows with the ledger.
     pub const VERIFY: Self = Self::Lab(LabCommand::Verify);
+
+    /// Its row in the table of commands.
+    #[expect(clippy::missing_panics_doc, reason = "the table also writes the command")]
+    pub fn spec(&self) -> &'static CommandSpec {
+        let text = self.to_string();
+        let verb = text.split(' ').next();
+        let spec = all_command_specs().find(|spec| Some(spec.verb) == verb);
+        spec.expect("every command begins with its verb")
+    }
 
     /// Whether a text begins with a verb. Unlike parsing, this doesn't search for a similar one.
     pub fn starts_with_verb(text: &str) -> bool {

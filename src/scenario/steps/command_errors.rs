@@ -1,14 +1,11 @@
 //! Explains an invalid command in `do`, where it may be a mistake about the step rather than about the command.
 
 use replab_model::NodeName;
-use replab_model::cluster::command::{Command, ParseCommandError};
+use replab_model::cluster::command::{Command, ParseCommandError, all_command_specs};
 use replab_model::cluster::replication::sync_rule::SyncRule;
 
 use crate::field_errors::USE_PAUSE;
 use crate::settings::is_setting_allowed;
-
-/// These commands end with SQL, a script or a value, which a correction must not change.
-const FREE_TEXT_VERBS: [&str; 6] = ["sql", "ddl", "watch", "shell", "set", "file"];
 
 pub(super) fn explain(text: &str, error: &ParseCommandError) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -118,8 +115,13 @@ fn corrected(words: &[&str]) -> Option<Command> {
     candidates
         .iter()
         .map(|text| text.to_lowercase())
-        .filter(|text| !FREE_TEXT_VERBS.iter().any(|verb| text.starts_with(verb)))
+        .filter(|text| !has_free_text(text))
         .find_map(|text| text.parse().ok())
+}
+
+/// Whether the command ends with SQL, a script or a value, which a correction must not change.
+fn has_free_text(text: &str) -> bool {
+    all_command_specs().any(|spec| spec.properties.free_text_from.is_some() && text.starts_with(spec.verb))
 }
 
 /// `s1 kill` is in the wrong order, but `undo kill` isn't.

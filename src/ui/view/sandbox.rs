@@ -40,13 +40,13 @@ impl View {
             self.dismiss_trace();
         }
 
-        let panel = match command {
-            Command::Trace(_) => Panel::Trace,
-            Command::Watch(_) => Panel::Rows,
-            Command::Compare(_) => Panel::Compared,
-            _ => return,
-        };
-        self.bring_to_front(panel);
+        if command.facts().traces {
+            self.bring_to_front(Panel::Trace);
+        } else if command.facts().changes_watch {
+            self.bring_to_front(Panel::Rows);
+        } else if command.is_comparison() {
+            self.bring_to_front(Panel::Compared);
+        }
     }
 
     /// Puts the trace behind the other panels. Tab still reaches it.

@@ -283,10 +283,6 @@ fn is_asked_for(model: Model, command: &Command) -> bool {
     expected.is_some_and(|wanted| wanted.is_equivalent(command, model.node_names()))
 }
 
-fn verb(command: &Command) -> Option<String> {
-    command.to_string().split(' ').next().map(str::to_owned)
-}
-
 /// Whether the lab's solution of the open task has a command of this kind.
 fn has_verb_of_solution(model: Model, command: &Command) -> bool {
     let Some(script) = model.shared.script.as_ref().filter(|script| script.has_open_task()) else {
@@ -296,7 +292,9 @@ fn has_verb_of_solution(model: Model, command: &Command) -> bool {
         .iter()
         .rev()
         .take_while(|step| step.is_solution);
-    solution.flat_map(Step::commands).any(|own| verb(own) == verb(command))
+    solution
+        .flat_map(Step::commands)
+        .any(|own| own.spec().verb == command.spec().verb)
 }
 
 fn describe_unasked(model: Model, command: &Command) -> String {
@@ -358,8 +356,9 @@ impl View {
         // enough.
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
         let has_task = model.shared.script.as_ref().is_some_and(Script::has_open_task);
-        let is_harmless =
-            has_task || !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
+        let is_harmless = has_task
+            || !command.is_shortcut()
+            || wanted.is_some_and(|wanted| wanted.spec().verb == command.spec().verb);
 
         let request = Request::Command(command.clone());
         let submitted = if is_harmless {

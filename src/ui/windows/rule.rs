@@ -71,9 +71,9 @@ pub struct RuleWindow {
 impl RuleWindow {
     /// The rule that the lesson asks for, or else the one in force, and the nodes that it doesn't list yet.
     pub fn new(model: Model) -> Self {
-        let rule = match requested_in_window('s', model) {
-            Some(Command::Rule(RuleCommand::Sync(rule))) => rule.clone(),
-            _ => model.write_target_rule().unwrap_or_default(),
+        let rule = match requested_in_window('s', model).and_then(Command::requested_rule) {
+            Some(rule) => rule.clone(),
+            None => model.write_target_rule().unwrap_or_default(),
         };
         let mut names: Vec<(String, bool)> = rule.names().iter().map(|n| (n.clone(), true)).collect();
         let others = model

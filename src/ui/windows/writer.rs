@@ -22,9 +22,9 @@ pub struct WriterWindow {
 impl WriterWindow {
     /// The cursor is on the setting that the lesson asks for, if there is one.
     pub(crate) fn new(model: Model) -> Self {
-        let line = match requested_in_window('w', model) {
-            Some(Command::Workload(WorkloadCommand::Rate(_))) => 1,
-            Some(Command::Workload(WorkloadCommand::Commit(_))) => 2,
+        let line = match requested_in_window('w', model).map(|command| command.spec().verb) {
+            Some("rate") => 1,
+            Some("commit") => 2,
             _ => 0,
         };
         Self { line }

@@ -50,7 +50,8 @@ spellings! {
     ArchiveCommand;
     "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]"
         "manage the WAL archive: set archive_mode, switch segments, let a standby fetch WAL, or inject a fault; with \
-         no argument, show its contents" by parse_limit:
+         no argument, show its contents"
+        with { keywords: &[(0..1, &["on", "always", "off", "switch", "fetch", "fail", "lose", "heal", "limit"])] } by parse_limit:
         [] => Status;
         [mode] => Mode(mode);
         ["switch"] => Switch;

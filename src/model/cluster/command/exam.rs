@@ -15,7 +15,8 @@ pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
 
 spellings! {
     ExamCommand;
-    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "run a `replab exam` trial on the shop (a psql script) with this connection string. Each host is a node name or `primary`" by parse:
+    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "run a `replab exam` trial on the shop (a psql script) with this connection string. Each host is a node name or `primary`"
+        with { free_text_from: Some(1) } by parse:
     display {
         Self(trial, pairs) => ("exam {trial} {}", pairs.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")),
     }

@@ -2,8 +2,7 @@
 
 use crate::NodeName;
 use crate::cluster::command::{
-    Command, HandoverCommand, LabCommand, NodeCommand, PatroniCommand, RegionCommand, RuleCommand, SharedRowsCommand,
-    ShellCommand, SubscriptionCommand, WorkloadCommand,
+    Command, LabCommand, SharedRowsCommand, ShellCommand, SubscriptionCommand, WorkloadCommand,
 };
 
 /// What a command does to the processes of a node.
@@ -179,9 +178,7 @@ impl Command {
                 | Self::Subscriptions(SubscriptionCommand::Ddl(_))
         )
     }
-}
 
-impl Command {
     /// Whether it is `write`.
     pub fn is_burst(&self) -> bool {
         matches!(self.split_group().1, Self::Workload(WorkloadCommand::Write(_)))
@@ -197,23 +194,21 @@ impl Command {
         matches!(self, Self::SharedRows(SharedRowsCommand::Conflict(..)))
     }
 
-    /// Whether its whole result is a state that the screen draws: the rule, a node's state or role, a link's faults, or
-    /// the watched rows. Any other command has a result that must be read.
-    pub fn only_sets_drawn_state(&self) -> bool {
-        matches!(
+    /// Whether it is `compare`.
+    pub fn is_comparison(&self) -> bool {
+        matches!(self, Self::Compare(_))
+    }
+
+    /// Whether it may affect the commit latency other than through the rule, the commit level or the links.
+    pub(crate) fn may_disturb_commits(&self) -> bool {
+        !matches!(
             self.split_group().1,
-            Self::Rule(RuleCommand::Sync(_))
-                | Self::Node(NodeCommand::PowerAction(..) | NodeCommand::PauseReplay(_) | NodeCommand::ResumeReplay(_))
-                | Self::Handover(
-                    HandoverCommand::Promote(_)
-                        | HandoverCommand::Switchover(_)
-                        | HandoverCommand::Failover { .. }
-                        | HandoverCommand::Fence(_)
-                )
-                | Self::Patroni(PatroniCommand::SkipLease)
+            Self::Rule(_)
                 | Self::Link(_)
-                | Self::Region(RegionCommand::Region(..))
-                | Self::Watch(_)
+                | Self::Region(_)
+                | Self::Trace(_)
+                | Self::Why(_)
+                | Self::Workload(WorkloadCommand::Commit(_) | WorkloadCommand::Write(1))
         )
     }
 }

@@ -20,16 +20,21 @@ pub enum HandoverCommand {
 
 spellings! {
     HandoverCommand;
-    "promote" "NODE" "promote a standby (plain PostgreSQL: the rule is not carried over)":
+    "promote" "NODE" "promote a standby (plain PostgreSQL: the rule is not carried over)"
+        with { only_sets_drawn_state: true }:
         [node] => Promote(node);
-    "switchover" "NODE" "planned switchover to NODE: only unlogged tables lose rows, and the rule is carried over":
+    "switchover" "NODE" "planned switchover to NODE: only unlogged tables lose rows, and the rule is carried over"
+        with { only_sets_drawn_state: true }:
         [node] => Switchover(node);
-    "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum":
+    "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum"
+        with { only_sets_drawn_state: true, keywords: &[(0..1, &["allow-loss"])] }:
         [] => Failover { allow_loss: false };
         ["allow-loss"] => Failover { allow_loss: true };
-    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)" by parse_auto_failover:
+    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)"
+        with { keywords: &[(0..1, &["on", "off"]), (1..usize::MAX, &["timeout", "no-fence", "allow-loss"])] } by parse_auto_failover:
         ["off"] => AutoFailover(None);
-    "fence" "NODE" "kill one of two primaries (SIGKILL)":
+    "fence" "NODE" "kill one of two primaries (SIGKILL)"
+        with { is_destructive: true, only_sets_drawn_state: true }:
         [node] => Fence(node);
     display {
         Self::AutoFailover(Some(auto)) => ("auto-failover on {auto}"),

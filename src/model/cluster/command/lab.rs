@@ -48,14 +48,17 @@ pub enum LabCommand {
 
 spellings! {
     LabCommand;
-    "heartbeat" "on | off" "the lab's small write every 100 ms that keeps standbys answering":
+    "heartbeat" "on | off" "the lab's small write every 100 ms that keeps standbys answering"
+        with { keywords: &[(0..1, &["on", "off"])] }:
         ["on"] => Heartbeat(true);
         ["off"] => Heartbeat(false);
     "verify" "" "read every node: which acknowledged writes are lost or stranded":
         [] => Verify;
-    "reset" "" "restore the lab's initial state":
+    "reset" "" "restore the lab's initial state"
+        with { is_destructive: true }:
         [] => Reset;
-    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by parse_sql_command:
+    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name"
+        with { free_text_from: Some(1) } by parse_sql_command:
     display {
         Self::Sql(sql) => ("{sql}"),
     }

@@ -22,14 +22,24 @@ const MIN_LIFETIME_US: u64 = 100_000;
 
 spellings! {
     LinkCommand;
-    "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| parse_fault_command(LinkFaultKind::Cut, a)):
-    "isolate" "A" "cut all of a node's links, including the client link":
+    "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client"
+        with { is_destructive: true, only_sets_drawn_state: true, keywords: &[(1..2, &["->", "|"])] } by (|a| parse_fault_command(LinkFaultKind::Cut, a)):
+    "isolate" "A" "cut all of a node's links, including the client link"
+        with { is_destructive: true, only_sets_drawn_state: true }:
         [(end..)] => Inject(LinkFaultKind::Cut, LinkSelector::Of(end));
-    "refuse" "A B | A -> B" "refuse new connections, and reset open ones" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
-    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by parse_slow:
-    "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by parse_throttle:
-    "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by parse_expire:
-    "heal" "[A | A B | A -> B]" "heal a node's links, one link, or all faults":
+    "refuse" "A B | A -> B" "refuse new connections, and reset open ones"
+        with { is_destructive: true, only_sets_drawn_state: true, keywords: &[(1..2, &["->", "|"])] } by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
+    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)"
+        with {
+            only_sets_drawn_state: true,
+            keywords: &[(1..2, &["->"]), (2..4, &["20ms", "80ms", "80ms ±10ms", "500ms"])],
+        } by parse_slow:
+    "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)"
+        with { only_sets_drawn_state: true, keywords: &[(1..2, &["->"]), (2..4, &["100kB/s", "1MB/s"])] } by parse_throttle:
+    "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)"
+        with { only_sets_drawn_state: true, keywords: &[(1..2, &["->"]), (2..4, &["5s", "30s", "300s"])] } by parse_expire:
+    "heal" "[A | A B | A -> B]" "heal a node's links, one link, or all faults"
+        with { only_sets_drawn_state: true, keywords: &[(1..2, &["->", "|"])] }:
         [] => HealAll;
         [(which..)] => Heal(which);
     display {

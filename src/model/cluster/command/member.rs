@@ -38,19 +38,23 @@ pub enum MemberCommand {
 
 spellings! {
     MemberCommand;
-    "follow" "STANDBY NODE | all NODE" "repoint one standby, or all eligible ones, to a new upstream":
+    "follow" "STANDBY NODE | all NODE" "repoint one standby, or all eligible ones, to a new upstream"
+        with { keywords: &[(0..1, &["all"])] }:
         ["all" node] => FollowAll(node);
         [standby upstream] => Follow { standby, upstream };
-    "rejoin" "NODE [rewind | rebuild]" "rejoin a node as a standby: count its stranded rows, then run pg_rewind or else pg_basebackup":
+    "rejoin" "NODE [rewind | rebuild]" "rejoin a node as a standby: count its stranded rows, then run pg_rewind or else pg_basebackup"
+        with { keywords: &[(1..2, &["rewind", "rebuild"])] }:
         [node] => Rejoin { node, method: None };
         [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
         [node "rebuild"] => Rejoin { node, method: Some(RejoinMethod::Rebuild) };
-    "add" "NAME [from NODE] | NAME fresh | NAME empty" "add a standby with pg_basebackup, a separately initialised server, or an empty data directory to fill in a shell":
+    "add" "NAME [from NODE] | NAME fresh | NAME empty" "add a standby with pg_basebackup, a separately initialised server, or an empty data directory to fill in a shell"
+        with { keywords: &[(1..2, &["from", "fresh"])] }:
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
         [name "fresh"] => AddFresh(name);
         [name "empty"] => AddEmpty(name);
-    "remove" "NODE" "remove a node and all its data":
+    "remove" "NODE" "remove a node and all its data"
+        with { is_destructive: true }:
         [node] => Remove(node);
 }
 

@@ -56,28 +56,37 @@ pub enum NodeCommand {
 
 spellings! {
     NodeCommand;
-    "kill" "NODE" "SIGKILL every process of a node, as a crash would":
+    "kill" "NODE" "SIGKILL every process of a node, as a crash would"
+        with { is_destructive: true, only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Kill, node);
-    "stop" "NODE" "shut a node down cleanly (fast)":
+    "stop" "NODE" "shut a node down cleanly (fast)"
+        with { is_destructive: true, only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Stop, node);
-    "start" "NODE" "start a node that is down":
+    "start" "NODE" "start a node that is down"
+        with { only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Start, node);
-    "restart" "NODE" "restart a node cleanly, as some settings require":
+    "restart" "NODE" "restart a node cleanly, as some settings require"
+        with { only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Restart, node);
-    "freeze" "NODE" "freeze every process of a node: connected, but silent":
+    "freeze" "NODE" "freeze every process of a node: connected, but silent"
+        with { is_destructive: true, only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Freeze, node);
-    "thaw" "NODE" "resume a frozen node":
+    "thaw" "NODE" "resume a frozen node"
+        with { only_sets_drawn_state: true }:
         [node] => PowerAction(PowerAction::Thaw, node);
     "raise" "NODE" "raise a standby's settings that must not be lower than its primary's (max_connections and four \
          more), and restart it":
         [node] => Raise(node);
-    "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)":
+    "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)"
+        with { only_sets_drawn_state: true, keywords: &[(0..1, &["pause", "resume"])] }:
         ["pause" node] => PauseReplay(node);
         ["resume" node] => ResumeReplay(node);
-    "set" "NAME VALUE [on NODE]" "change a setting that only needs a reload, on one node or on all" by parse_set:
+    "set" "NAME VALUE [on NODE]" "change a setting that only needs a reload, on one node or on all"
+        with { free_text_from: Some(1) } by parse_set:
     "files" "NODE" "show which lines of a server's files differ from PostgreSQL's defaults, and what each means":
         [node] => Files(node);
-    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node" by parse_file_command:
+    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node"
+        with { free_text_from: Some(1) } by parse_file_command:
     display {
         Self::Set { name, value, node: Some(node) } => ("set {name} '{value}' on {node}"),
         Self::Set { name, value, node: None } => ("set {name} '{value}'"),

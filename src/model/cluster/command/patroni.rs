@@ -125,19 +125,24 @@ pub enum PatroniAction {
 
 spellings! {
     PatroniCommand;
-    "patroni" "kill|stop|start|freeze|thaw NODE | set NAME VALUE | pause | resume" "act on a node's Patroni alone, or change the dynamic configuration (needs --patroni)":
+    "patroni" "kill|stop|start|freeze|thaw NODE | set NAME VALUE | pause | resume" "act on a node's Patroni alone, or change the dynamic configuration (needs --patroni)"
+        with { keywords: &[(0..1, &["kill", "stop", "start", "freeze", "thaw", "set", "pause", "resume"])] }:
         ["set" setting value] if PatroniSetting::accepts(setting, String::as_str(&value)), "ttl must be at least 20 seconds, and maximum_lag_on_failover is in bytes. The other settings take on or off; synchronous_mode also accepts quorum" => Set(setting, value);
         ["pause"] => Pause;
         ["resume"] => Resume;
         [action node] => Patroni(action, node);
-    "postgres" "kill|freeze|thaw NODE" "act on a node's PostgreSQL alone, while its Patroni keeps running (needs --patroni)":
+    "postgres" "kill|freeze|thaw NODE" "act on a node's PostgreSQL alone, while its Patroni keeps running (needs --patroni)"
+        with { keywords: &[(0..1, &["kill", "freeze", "thaw"])] }:
         [action node] if matches!(action, Kill | Freeze | Thaw), "only Patroni stops and starts PostgreSQL" => Postgres(action, node);
-    "etcd" "kill|stop|start|freeze|thaw N|all" "act on one etcd member, or on all (needs --patroni)":
+    "etcd" "kill|stop|start|freeze|thaw N|all" "act on one etcd member, or on all (needs --patroni)"
+        with { keywords: &[(0..1, ServiceAction::WORDS), (1..2, &["all", "1", "2", "3"])] }:
         [action members] => Etcd(action, members);
-    "watchdog" "on | off" "let a watchdog kill a leader whose Patroni has stopped working (needs --patroni)":
+    "watchdog" "on | off" "let a watchdog kill a leader whose Patroni has stopped working (needs --patroni)"
+        with { keywords: &[(0..1, &["on", "off"])] }:
         ["on"] => Watchdog(true);
         ["off"] => Watchdog(false);
-    "lease" "skip" "end the lease of a leader whose Patroni is down, instead of waiting for it (needs --patroni)":
+    "lease" "skip" "end the lease of a leader whose Patroni is down, instead of waiting for it (needs --patroni)"
+        with { only_sets_drawn_state: true, keywords: &[(0..1, &["skip"])] }:
         ["skip"] => SkipLease;
 }
 

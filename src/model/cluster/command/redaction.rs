@@ -1,57 +1,21 @@
 //! Commands without the text that their user has written.
 
-use super::{Command, LabCommand, NodeCommand, ShellCommand, SubscriptionCommand, WatchCommand};
+use super::Command;
 
 impl Command {
     /// The command without its SQL, script, value or line, for someone who may see what was done but not what was typed.
     pub fn without_free_text(&self) -> String {
         let text = self.to_string();
-        let words: Vec<&str> = text.split(' ').take(self.words_before_free_text()).collect();
-        words.join(" ")
-    }
+        let spec = self.spec();
+        // The `off` of `watch off` is a form of the usage, not the user's text.
+        let is_fixed_form = spec
+            .usage
+            .split(" | ")
+            .any(|form| text == format!("{} {form}", spec.verb));
 
-    /// `usize::MAX` if it has no free text. There are no wildcards here, so that a new command can't be overlooked.
-    fn words_before_free_text(&self) -> usize {
-        match self {
-            Self::Watch(WatchCommand::Query(_)) | Self::Subscriptions(SubscriptionCommand::Ddl(_)) => 1,
-
-            Self::Lab(LabCommand::Sql(_))
-            | Self::Node(NodeCommand::Set { .. } | NodeCommand::File { .. })
-            | Self::Shell(ShellCommand::Run { .. })
-            | Self::Exam(_) => 2,
-
-            Self::Aimed(_) => self.split_group().1.words_before_free_text(),
-
-            Self::Watch(WatchCommand::Off)
-            | Self::Lab(LabCommand::Heartbeat(_) | LabCommand::Verify | LabCommand::Reset)
-            | Self::Node(
-                NodeCommand::PowerAction(..)
-                | NodeCommand::Raise(_)
-                | NodeCommand::PauseReplay(_)
-                | NodeCommand::ResumeReplay(_)
-                | NodeCommand::Files(_),
-            )
-            | Self::Subscriptions(
-                SubscriptionCommand::Reconnect
-                | SubscriptionCommand::Skip { .. }
-                | SubscriptionCommand::ConflictPolicy(_)
-                | SubscriptionCommand::Join { .. }
-                | SubscriptionCommand::Leave(_)
-                | SubscriptionCommand::DisableOnError(_),
-            )
-            | Self::Rule(_)
-            | Self::Workload(_)
-            | Self::Handover(_)
-            | Self::Member(_)
-            | Self::Restore(_)
-            | Self::Link(_)
-            | Self::Archive(_)
-            | Self::SharedRows(_)
-            | Self::Region(_)
-            | Self::Compare(_)
-            | Self::Trace(_)
-            | Self::Why(_)
-            | Self::Patroni(_) => usize::MAX,
+        match spec.properties.free_text_from {
+            Some(position) if !is_fixed_form => text.split(' ').take(1 + position).collect::<Vec<_>>().join(" "),
+            _ => text,
         }
     }
 }

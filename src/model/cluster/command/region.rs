@@ -36,7 +36,8 @@ pub enum RegionAction {
 spellings! {
     RegionCommand;
     "region" "cut | heal | down | up REGION" "cut: nothing passes between the region and others. heal: remove all \
-         faults on these links. down: kill all servers there. up: start them":
+         faults on these links. down: kill all servers there. up: start them"
+        with { only_sets_drawn_state: true }:
         ["cut" region] => Region(RegionAction::Cut, region);
         ["heal" region] => Region(RegionAction::Heal, region);
         ["down" region] => Region(RegionAction::Down, region);

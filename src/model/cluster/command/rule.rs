@@ -15,11 +15,13 @@ pub enum RuleCommand {
 
 spellings! {
     RuleCommand;
-    "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload":
+    "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload"
+        with { only_sets_drawn_state: true }:
         [(rule..)] => Sync(rule);
     "cancel" "" "cancel the commits that are waiting for a standby (they stay committed on the primary)":
         [] => Cancel;
-    "terminate" "" "end the sessions whose commits are waiting for a standby":
+    "terminate" "" "end the sessions whose commits are waiting for a standby"
+        with { is_destructive: true }:
         [] => Terminate;
 }
 

@@ -33,7 +33,8 @@ spellings! {
         [a b] => Contend([a, b]);
     "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
         [a b] => Rehearse([a, b]);
-    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows":
+    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows"
+        with { is_destructive: true }:
         [a b "keep" keep] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: None };
         [a b "keep" keep table] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: Some(table) };
 }

@@ -16,7 +16,8 @@ pub enum ShellCommand {
 
 spellings! {
     ShellCommand;
-    "shell" "NODE SCRIPT" "run one line of sh on a node, as in `replab shell`; it fails unless its exit code is 0":
+    "shell" "NODE SCRIPT" "run one line of sh on a node, as in `replab shell`; it fails unless its exit code is 0"
+        with { free_text_from: Some(1) }:
         [node (script..)] => Run { node, script };
 }
 

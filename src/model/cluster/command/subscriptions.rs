@@ -29,16 +29,19 @@ spellings! {
     SubscriptionCommand;
     "reconnect" "" "connect a group's subscriptions to its current primary":
         [] => Reconnect;
-    "skip" "FROM TO" "let TO skip the whole transaction from FROM that TO can't apply":
+    "skip" "FROM TO" "let TO skip the whole transaction from FROM that TO can't apply"
+        with { is_destructive: true }:
         [from to] => Skip { from, to };
     "join" "GROUP GROUP [one-way] [origin any]" "subscribe two groups to each other's new writes; one-way: only the second subscribes; origin any: forwarded writes, too":
         [a b] => Join { sides: [a, b], one_way: false, forwards: false };
         [a b "one-way"] => Join { sides: [a, b], one_way: true, forwards: false };
         [a b "origin" "any"] => Join { sides: [a, b], one_way: false, forwards: true };
         [a b "one-way" "origin" "any"] => Join { sides: [a, b], one_way: true, forwards: true };
-    "leave" "GROUP" "drop all subscriptions from and to a group":
+    "leave" "GROUP" "drop all subscriptions from and to a group"
+        with { is_destructive: true }:
         [group] => Leave(group);
-    "ddl" "SQL" "run DDL on the primaries of all groups; they commit it only if it gives the same definitions and rows on each":
+    "ddl" "SQL" "run DDL on the primaries of all groups; they commit it only if it gives the same definitions and rows on each"
+        with { free_text_from: Some(0) }:
         [(text..)] => Ddl(text);
     "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
         ["on"] => DisableOnError(true);

@@ -26,23 +26,6 @@ const VERB_SYNONYMS: &Synonyms = &[
     (&["select", "alter", "create", "update", "show", "psql"], "sql NODE …"),
 ];
 
-/// The commands that take a server or a link down, or discard data.
-const DESTRUCTIVE_VERBS: [&str; 13] = [
-    "cut",
-    "fence",
-    "freeze",
-    "isolate",
-    "kill",
-    "leave",
-    "refuse",
-    "remove",
-    "reset",
-    "resolve",
-    "skip",
-    "stop",
-    "terminate",
-];
-
 /// What replab calls `word`, in the order of the table.
 pub fn meanings_of(word: &str, synonyms: &'static Synonyms) -> impl Iterator<Item = &'static str> {
     synonyms
@@ -70,9 +53,9 @@ pub(super) fn suggest_verb(word: &str) -> Option<&'static str> {
     // A different first letter usually means a different word, or even the opposite, as in "unthrottle".
     let first_letter = word.chars().next()?;
     let candidates = all_command_specs()
-        .map(|spec| spec.verb)
-        .filter(|verb| verb.starts_with(first_letter))
-        .filter(|verb| !DESTRUCTIVE_VERBS.contains(verb) || is_obvious_typo(&word, verb));
+        .filter(|spec| spec.verb.starts_with(first_letter))
+        .filter(|spec| !spec.properties.is_destructive || is_obvious_typo(&word, spec.verb))
+        .map(|spec| spec.verb);
     closest_spelling(&word, candidates)
 }
 

@@ -1,4 +1,6 @@
-//! Command syntax: one table for each family gives its help, its parser and its `Display`.
+//! Command syntax: one table for each family gives its help, its properties, its parser and its `Display`.
+
+use std::ops::Range;
 
 use crate::cluster::command::Command;
 use crate::cluster::command::arguments::ArgumentError;
@@ -12,14 +14,51 @@ pub struct CommandSpec {
     pub usage: &'static str,
     /// What the command does, in one sentence.
     pub help: &'static str,
+    pub properties: VerbProperties,
     /// Reads the arguments. The error says what is wrong with them.
     pub(crate) parse: fn(&str) -> Result<Command, ArgumentError>,
 }
 
-/// Generates `SPELLINGS` and `Display` of a family. A row has the verb, its usage and its help, and then its forms:
+/// What holds for every command with a verb. [`CommandFacts`](super::CommandFacts) has what depends on the arguments.
+#[derive(Debug)]
+pub struct VerbProperties {
+    /// Whether it takes a server or a link down, or discards data. Only an obvious typing error is corrected to it.
+    pub is_destructive: bool,
+    /// Whether its whole result is a state that the screen draws: the rule, a node's state or role, a link's faults, or
+    /// the watched rows. Any other command has a result that must be read.
+    pub only_sets_drawn_state: bool,
+    /// The position of the argument, from 0, at which the user's own SQL, script or value begins. A correction never
+    /// changes that text, and someone who only watches the lab doesn't see it.
+    pub free_text_from: Option<usize>,
+    /// The words that the prompt offers for the arguments at these positions. Node names follow from the usage.
+    pub keywords: &'static [(Range<usize>, &'static [&'static str])],
+}
+
+impl VerbProperties {
+    /// What a row has unless it says otherwise.
+    pub(crate) const DEFAULT: Self = Self {
+        is_destructive: false,
+        only_sets_drawn_state: false,
+        free_text_from: None,
+        keywords: &[],
+    };
+
+    /// The words that the prompt offers for the argument at this position.
+    pub fn keywords_at(&self, position: usize) -> &'static [&'static str] {
+        let found = self
+            .keywords
+            .iter()
+            .find(|(positions, _)| positions.contains(&position));
+        found.map_or(&[], |(_, words)| words)
+    }
+}
+
+/// Generates `SPELLINGS` and `Display` of a family. A row has the verb, its usage, its help and any
+/// [`VerbProperties`], and then its forms:
 ///
 /// ```text
-/// "rejoin" "NODE [rewind]" "rejoin a node":
+/// "rejoin" "NODE [rewind]" "rejoin a node"
+///     with { keywords: &[(1..2, &["rewind"])] }:
 ///     [node] => Rejoin { node, method: None };
 ///     [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
 /// ```
@@ -33,7 +72,7 @@ pub struct CommandSpec {
 macro_rules! spellings {
     (
         $family:ident;
-        $($verb:literal $usage:literal $help:literal $(by $parser:tt)?:
+        $($verb:literal $usage:literal $help:literal $(with { $($property:ident: $value:expr),* $(,)? })? $(by $parser:tt)?:
             $([$($part:tt)*] $(if $limit:expr, $beyond_limit:literal)? => $variant:ident $(($($fields:tt)*))? $({$($named:tt)*})?;)*
         )*
         $(display { $($pattern:pat => ($($format:tt)*),)* })?
@@ -42,6 +81,10 @@ macro_rules! spellings {
             verb: $verb,
             usage: $usage,
             help: $help,
+            properties: $crate::cluster::command::VerbProperties {
+                $($($property: $value,)*)?
+                ..$crate::cluster::command::VerbProperties::DEFAULT
+            },
             parse: |text| {
                 use $crate::cluster::command::arguments;
                 let forms: &[arguments::Form<$family>] = &[

@@ -37,18 +37,22 @@ const WRITES: std::ops::RangeInclusive<u32> = 1..=1_000_000;
 
 spellings! {
     WorkloadCommand;
-    "commit" "off | local | remote_write | on | remote_apply" "set the writer's synchronous_commit":
+    "commit" "off | local | remote_write | on | remote_apply" "set the writer's synchronous_commit"
+        with { keywords: &[(0..1, CommitLevel::WORDS)] }:
         [(level..)] => Commit(level);
-    "clients" "N" "set the number of writing clients (0 to 64)":
+    "clients" "N" "set the number of writing clients (0 to 64)"
+        with { keywords: &[(0..1, &["1", "4", "8", "16", "64"])] }:
         [n] if n <= 64, "there can be 64 clients at most" => Clients(n);
-    "rate" "N | max" "set the total writes per second; max: unthrottled":
+    "rate" "N | max" "set the total writes per second; max: unthrottled"
+        with { keywords: &[(0..1, &["10", "100", "1000", "max"])] }:
         ["max"] => Rate(Rate::Max);
         [n] if WRITES.contains(&n), "the rate must be from 1 to 1000000; `pause` stops the writer" => Rate(Rate::PerSecond(n));
     "pause" "" "pause the writer once its in-flight writes finish":
         [] => Pause;
     "resume" "" "resume the writer":
         [] => Resume;
-    "write" "[N]" "one write now, or a burst of N":
+    "write" "[N]" "one write now, or a burst of N"
+        with { keywords: &[(0..1, &["10", "100", "1000"])] }:
         [] => Write(1);
         [n] if WRITES.contains(&n), "a burst must have 1 to 1000000 writes" => Write(n);
     "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100":
@@ -59,7 +63,8 @@ spellings! {
          standby; token: a read waits for the client's own last write; in REGION: the clients are there":
         ["off"] => Readers(None);
         [(plan..)] => Readers(Some(plan));
-    "target" "primary | NODE" "the writer follows the primary, or stays on one node":
+    "target" "primary | NODE" "the writer follows the primary, or stays on one node"
+        with { keywords: &[(0..1, &["primary"])] }:
         ["primary"] => Target(None);
         [node] => Target(Some(node));
 }

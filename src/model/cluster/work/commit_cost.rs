@@ -235,18 +235,7 @@ fn has_other_command_since(model: Model, since: Stamp) -> bool {
         .take_while(|entry| entry.at >= since);
     let running = model.shared.ops.values().filter_map(|op| op.command.as_ref());
     let mut commands = recent.flat_map(|entry| entry.kind.commands()).chain(running);
-    commands.any(|command| {
-        let is_accounted_for = matches!(
-            command.split_group().1,
-            Command::Rule(_)
-                | Command::Link(_)
-                | Command::Region(_)
-                | Command::Trace(_)
-                | Command::Why(_)
-                | Command::Workload(WorkloadCommand::Commit(_) | WorkloadCommand::Write(1))
-        );
-        !is_accounted_for
-    })
+    commands.any(Command::may_disturb_commits)
 }
 
 impl<'a> Model<'a> {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use replab_model::cluster::command::{Command, RuleCommand};
+use replab_model::cluster::command::Command;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::commands::admit::check_admission;
 use replab_model::{Lab, Model};
@@ -196,15 +196,12 @@ impl KeyBinding {
             return self.label.into();
         };
 
-        let command_text = match make(model, view) {
-            Ok(Command::Rule(RuleCommand::Sync(rule))) => {
-                return match rule {
-                    SyncRule::Off => "sync off".into(),
-                    SyncRule::First(k, _) => format!("FIRST {k}").into(),
-                    SyncRule::Any(k, _) => format!("ANY {k}").into(),
-                };
-            }
-            other => other.map(|command| command.to_string()).unwrap_or_default(),
+        let command = make(model, view).ok();
+        let command_text = match command.as_ref().and_then(Command::requested_rule) {
+            Some(SyncRule::Off) => return "sync off".into(),
+            Some(SyncRule::First(k, _)) => return format!("FIRST {k}").into(),
+            Some(SyncRule::Any(k, _)) => return format!("ANY {k}").into(),
+            None => command.map(|command| command.to_string()).unwrap_or_default(),
         };
 
         let label = match command_text.split_once(' ').unwrap_or((&command_text, "")) {

@@ -38,11 +38,10 @@ pub(super) fn next_rule(model: Model, _: &View) -> KeyResult<Command> {
 
 /// The rule that was asked for last, if the samples may not show it yet.
 fn requested_rule(model: Model) -> Option<SyncRule> {
-    let rule_of = |command: &Command| match command.split_group() {
-        (group, Command::Rule(RuleCommand::Sync(rule))) if group.is_none() || group == model.group_name.as_ref() => {
-            Some(rule.clone())
-        }
-        _ => None,
+    let rule_of = |command: &Command| {
+        let (group, _) = command.split_group();
+        let is_for_this_group = group.is_none() || group == model.group_name.as_ref();
+        is_for_this_group.then(|| command.requested_rule().cloned())?
     };
 
     let mut own_ops = model.shared.ops.values().rev().filter(|op| op.group == model.number);

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Model;
-use replab_model::cluster::command::{Command, RuleCommand};
+use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::vocabulary::time_axis::TimeAxis;
@@ -62,12 +62,12 @@ fn action_of(entry: &JournalEntry) -> Option<&Command> {
 
 /// The command as it is typed. Of a rule, the method and the number are enough, and of SQL or a program, the verb.
 fn label(command: &Command) -> String {
-    match command {
-        Command::Rule(RuleCommand::Sync(SyncRule::First(count, _))) => format!("FIRST {count}"),
-        Command::Rule(RuleCommand::Sync(SyncRule::Any(count, _))) => format!("ANY {count}"),
-        Command::Rule(RuleCommand::Sync(SyncRule::Off)) => "async".to_owned(),
-        _ if command.sql().is_some() => "sql".to_owned(),
-        _ if command.shell_script().is_some() => "shell".to_owned(),
-        _ => command.to_string(),
+    match command.requested_rule() {
+        Some(SyncRule::First(count, _)) => format!("FIRST {count}"),
+        Some(SyncRule::Any(count, _)) => format!("ANY {count}"),
+        Some(SyncRule::Off) => "async".to_owned(),
+        None if command.sql().is_some() => "sql".to_owned(),
+        None if command.shell_script().is_some() => "shell".to_owned(),
+        None => command.to_string(),
     }
 }

@@ -216,7 +216,7 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
     let promotes_copy = command
         .promoted_standby()
         .is_some_and(|name| model.is_restored_copy(name));
-    command.only_sets_drawn_state() && !promotes_copy
+    command.spec().properties.only_sets_drawn_state && !promotes_copy
 }
 
 /// Whether the entry reports a failure that no lesson explains.

@@ -1,10 +1,9 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
 use replab_model::Model;
-use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, ServiceAction, all_command_specs};
+use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, all_command_specs};
 use replab_model::cluster::patroni::ETCD;
 use replab_model::vocabulary::aliases::resolve_alias;
-use replab_model::vocabulary::terms::CommitLevel;
 
 use crate::input::keys::{EJECT, SHARE};
 
@@ -166,35 +165,8 @@ fn argument_completions<'a>(
     arg_index: usize,
     typed: &str,
 ) -> Vec<(&'a str, &'static str)> {
-    let fixed: &[&'static str] = match (spec.verb, arg_index) {
-        ("commit", 0) => CommitLevel::WORDS,
-        ("rate", 0) => &["10", "100", "1000", "max"],
-        ("clients", 0) => &["1", "4", "8", "16", "64"],
-        ("write", 0) => &["10", "100", "1000"],
-        ("heartbeat" | "auto-failover" | "watchdog", 0) => &["on", "off"],
-        ("archive", 0) => &[
-            "on", "always", "off", "switch", "fetch", "fail", "lose", "heal", "limit",
-        ],
-        ("replay", 0) => &["pause", "resume"],
-        ("target", 0) => &["primary"],
-        ("add", 1) => &["from", "fresh"],
-        ("cut" | "refuse" | "heal", 1) => &["->", "|"],
-        ("slow" | "throttle" | "expire", 1) => &["->"],
-        ("slow", 2..4) => &["20ms", "80ms", "80ms ±10ms", "500ms"],
-        ("throttle", 2..4) => &["100kB/s", "1MB/s"],
-        ("expire", 2..4) => &["5s", "30s", "300s"],
-        ("follow", 0) => &["all"],
-        ("failover", 0) => &["allow-loss"],
-        ("auto-failover", 1..) => &["timeout", "no-fence", "allow-loss"],
-        ("rejoin", 1) => &["rewind", "rebuild"],
-        ("patroni", 0) => &["kill", "stop", "start", "freeze", "thaw", "set", "pause", "resume"],
-        ("postgres", 0) => &["kill", "freeze", "thaw"],
-        ("etcd", 0) => ServiceAction::WORDS,
-        ("etcd", 1) => &["all", "1", "2", "3"],
-        ("lease", 0) => &["skip"],
-        _ => &[],
-    };
-    let mut found: Vec<(&str, &str)> = fixed.iter().map(|word| (*word, "")).collect();
+    let keywords = spec.properties.keywords_at(arg_index);
+    let mut found: Vec<(&str, &str)> = keywords.iter().map(|word| (*word, "")).collect();
     if spec.verb == "set" && arg_index == 0 {
         found.extend(SETTINGS);
     }
