@@ -1,40 +1,27 @@
-//! Compares any tables of two groups by fingerprints of their parts; only parts that differ are read row by row,
-//! so memory stays bounded. Which server wrote a row is known only for the lab's own table (`shared_rows`).
+//! Compares any tables of two groups, without reading them into memory. Which server wrote a row is known only for the
+//! lab's own table (`shared_rows`).
+//!
+//! Each table is divided into parts by its keys, and compared in three passes:
+//!
+//! 1. `checksums` asks both servers for one checksum of each part. Most parts are equal, and need nothing more.
+//! 2. `rows` reads the hash of each row in the other parts. It repeats that while clients keep changing those rows.
+//! 3. `examples` reads the text of the first few rows that differ.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+mod checksums;
+mod examples;
+mod rows;
 
 use futures_util::future::join;
 use replab_model::NodeName;
-use replab_model::cluster::primaries::shared_rows::{DiffResult, OtherRowDifference};
-use replab_pg::sql::fingerprints::{Fingerprint, SESSION, Slice};
-use replab_pg::sql::rows::{TextRows, decode_selected_rows};
+use replab_model::cluster::primaries::shared_rows::DiffResult;
+use replab_pg::sql::fingerprints::{Fingerprint, SESSION};
+use replab_pg::sql::rows::decode_selected_rows;
 use replab_pg::sql::tables::Table;
-use tokio::time::{Instant, sleep};
 
 use crate::session::{self, Session};
-use crate::shared_rows::MAX_ROWS_SHOWN;
-use crate::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
+use crate::shared_rows::markers::{self, DRAIN_TIMEOUT};
 use crate::shared_rows::tables::Catalogs;
-use crate::{Context, Failure, Operation, Result};
-
-/// `diff` ends the search after this many differing rows; the result then says "at least".
-const MAX_DIFFERENCES: u64 = 10_000;
-/// How long a part is read again while its rows keep changing.
-const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long `diff` reads the parts of a table that differ.
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Parts that are read at once while clients write.
-const PARTS_PER_BATCH: usize = 50;
-/// While clients write, the comparison sleeps between batches for this multiple of its read time. Otherwise the clients
-/// would complete a fifth fewer writes (bench `diff`).
-const THROTTLE_FACTOR: u32 = 5;
-const ROWS_PER_SLICE: u64 = 10_000;
-
-/// The rows of a part: the hash of each key, then the hash of each row with that key, and how many such rows there are.
-type RowHashes = BTreeMap<i64, BTreeMap<i64, i64>>;
-/// The number of rows and the sum of their hashes, for each part.
-type PartChecksums = BTreeMap<usize, (u64, String)>;
+use crate::{Failure, Operation, Result};
 
 /// The rows that differ in one table.
 pub struct TableDiff<'a> {
@@ -91,13 +78,13 @@ impl Comparison<'_> {
     /// Counts the rows of these tables in the result, and returns the tables that differ.
     pub async fn compare<'t>(&mut self, tables: &'t [Table]) -> Result<Vec<TableDiff<'t>>> {
         let mut differing = Vec::new();
-        self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
+        self.wait_for_writes_in_flight().await;
 
         // Reading a lesson's table may call its functions: they get no more privileges than the lesson has.
         for as_lesson in [false, true] {
             let mut sides = Vec::new();
             for table in tables.iter().filter(|table| table.is_lesson_owned == as_lesson) {
-                if self.result.drained != [true; 2] {
+                if !self.have_writes_arrived() {
                     return Ok(differing);
                 }
                 if sides.is_empty() {
@@ -115,197 +102,49 @@ impl Comparison<'_> {
         Ok(differing)
     }
 
+    /// `sides` has a session on each of the two servers.
     async fn compare_table<'t>(&mut self, sides: &mut [Session], table: &'t Table) -> Result<TableDiff<'t>> {
-        let fingerprint = Fingerprint::new(table);
-        let bounds = decode_selected_rows(&sides[0].query(&fingerprint.part_bounds_query()).await?);
-        let bounds = bounds.ok_or_else(|| Failure::Other("its keys are not valid text".to_owned()))?;
-        let bounds: Vec<String> = bounds.into_iter().flatten().flatten().collect();
+        let mut diff = TableDiff::divide_into_parts(table, &mut sides[0]).await?;
         if !self.is_held {
+            let all_parts = 0..diff.bounds.len() + 1;
             for node in self.nodes {
-                self.op
-                    .steps
-                    .record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
+                let query = diff.fingerprint.part_checksums_query(&diff.bounds, &all_parts);
+                self.op.steps.record_sql(node, query);
             }
         }
 
-        let mut diff = TableDiff {
-            table,
-            fingerprint,
-            bounds,
-            differing_keys: Vec::new(),
-        };
-        let suspects = self.compare_part_checksums(sides, &diff).await?;
+        let suspects = self.compare_checksums(sides, &diff).await?;
         self.compare_rows(sides, &mut diff, suspects).await?;
-        self.add_first_differences(sides, &diff).await?;
+        self.add_examples(sides, &diff).await?;
         Ok(diff)
     }
 
-    /// The slices of the parts whose checksums differ.
-    async fn compare_part_checksums(
-        &mut self,
-        sides: &mut [Session],
-        diff: &TableDiff<'_>,
-    ) -> Result<Vec<(usize, Slice)>> {
-        let mut on_a = PartChecksums::new();
-        let mut on_b = PartChecksums::new();
-        let batch_size = if self.op.lab.has_write_load() && !self.is_held {
-            PARTS_PER_BATCH
-        } else {
-            usize::MAX
-        };
-        let mut took = Duration::ZERO;
-
-        for parts in diff.fingerprint.part_batches(&diff.bounds, batch_size) {
-            sleep(took * THROTTLE_FACTOR).await;
-            let started = Instant::now();
-            let both = session::query_all(sides, &diff.fingerprint.part_checksums_query(&diff.bounds, &parts)).await?;
-            on_a.extend(parse_part_checksums(&both[0]));
-            on_b.extend(parse_part_checksums(&both[1]));
-            took = started.elapsed();
-        }
-
-        let mut suspects = Vec::new();
-        let all_parts: BTreeSet<usize> = on_a.keys().chain(on_b.keys()).copied().collect();
-        for part in all_parts {
-            let rows = [&on_a, &on_b].map(|checksums| checksums.get(&part).map_or(0, |(count, _)| *count));
-            if on_a.get(&part) == on_b.get(&part) {
-                self.result.identical += rows[0];
-            } else {
-                let count = rows[0].max(rows[1]) / ROWS_PER_SLICE + 1;
-                suspects.extend((0..count).map(|number| (part, Slice { number, count })));
-            }
-        }
-        Ok(suspects)
+    /// Sends a marker each way, and records for each side whether its writes have reached the other.
+    async fn wait_for_writes_in_flight(&mut self) {
+        let [a, b] = self.nodes;
+        let arrive = |from, to| markers::wait_until_writes_arrive(&self.op.lab, from, to, DRAIN_TIMEOUT);
+        let (a_to_b, b_to_a) = join(arrive(a, b), arrive(b, a)).await;
+        self.result.drained = [a_to_b.is_ok(), b_to_a.is_ok()];
     }
 
-    /// Reads these slices in rounds, with markers sent both ways in between, until each of their rows is known to be
-    /// equal or not.
-    async fn compare_rows(
-        &mut self,
-        sides: &mut [Session],
-        diff: &mut TableDiff<'_>,
-        suspects: Vec<(usize, Slice)>,
-    ) -> Result<()> {
-        let mut pending: Vec<_> = suspects.into_iter().map(|(part, slice)| (part, slice, None)).collect();
-        let started = Instant::now();
-        let mut unequal = self.result.differing;
-        while !pending.is_empty() {
-            for (part, slice, readings) in std::mem::take(&mut pending) {
-                let is_first = readings.is_none();
-                if is_first && !self.is_held && (unequal >= MAX_DIFFERENCES || started.elapsed() > TOTAL_TIMEOUT) {
-                    self.result.is_incomplete = true;
-                    break;
-                }
-
-                let both =
-                    session::query_all(sides, &diff.fingerprint.row_hashes_query(&diff.bounds, part, slice)).await?;
-                let mut on_a = parse_row_hashes(&both[0]);
-                let mut on_b = parse_row_hashes(&both[1]);
-                let keys: BTreeSet<i64> = on_a.keys().chain(on_b.keys()).copied().collect();
-                let mut rows: Vec<_> = keys
-                    .into_iter()
-                    .map(|key| (key, on_a.remove(&key), on_b.remove(&key)))
-                    .collect();
-
-                let identical = rows.extract_if(.., |(_, of_a, of_b)| of_a == of_b).count() as u64;
-                let mut readings = readings.unwrap_or_else(|| DiffRounds::with_time_limit(REREAD_TIMEOUT));
-                let changing = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
-                if !readings.is_finished(changing) {
-                    unequal += changing;
-                    pending.push((part, slice, Some(readings)));
-                    continue;
-                }
-
-                self.result.identical += identical;
-                self.result.differing += rows.len() as u64;
-                self.result.changing += changing;
-                for (_, of_a, of_b) in &rows {
-                    self.result.missing[0] += u64::from(of_a.is_none());
-                    self.result.missing[1] += u64::from(of_b.is_none());
-                }
-                if !rows.is_empty() {
-                    diff.differing_keys
-                        .push((part, rows.into_iter().map(|(key, ..)| key).collect()));
-                }
-            }
-
-            if !pending.is_empty() {
-                self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
-                if self.result.drained != [true; 2] {
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the texts of the first rows that differ to the result.
-    async fn add_first_differences(&mut self, sides: &mut [Session], diff: &TableDiff<'_>) -> Result<()> {
-        let shown = &mut self.result.other_tables;
-        for (part, keys) in &diff.differing_keys {
-            let keys = &keys[..keys.len().min(MAX_ROWS_SHOWN - shown.len())];
-            if keys.is_empty() {
-                break;
-            }
-
-            let both = session::query_all(sides, &diff.fingerprint.row_texts_query(&diff.bounds, *part, keys)).await?;
-            for key in keys {
-                let sides = [0, 1].map(|side| find_key_and_row_by_hash(&both[side], *key));
-                let key = sides
-                    .iter()
-                    .flatten()
-                    .map(|(key, _)| key.clone())
-                    .next()
-                    .unwrap_or_default();
-                let sides = sides.map(|side| side.map(|(_, row)| row));
-                shown.push(OtherRowDifference {
-                    table: diff.table.name.clone(),
-                    columns: diff.table.column_names().into_iter().map(str::to_owned).collect(),
-                    key,
-                    sides,
-                });
-            }
-        }
-        Ok(())
+    /// Otherwise a row that differs may only be late, so the comparison stops.
+    fn have_writes_arrived(&self) -> bool {
+        self.result.drained == [true; 2]
     }
 }
 
-/// For each side, whether its writes have reached the other.
-async fn wait_which_writes_arrive(lab: &Context, [a, b]: &[NodeName; 2]) -> [bool; 2] {
-    let arrive = |from, to| markers::wait_until_writes_arrive(lab, from, to, DRAIN_TIMEOUT);
-    let (a_to_b, b_to_a) = join(arrive(a, b), arrive(b, a)).await;
-    [a_to_b.is_ok(), b_to_a.is_ok()]
-}
+impl<'a> TableDiff<'a> {
+    /// Divides the table by the keys that it has on this server. No row is known to differ yet.
+    async fn divide_into_parts(table: &'a Table, server: &mut Session) -> Result<Self> {
+        let fingerprint = Fingerprint::new(table);
+        let rows = server.query(&fingerprint.part_bounds_query()).await?;
+        let keys = decode_selected_rows(&rows).ok_or_else(|| Failure::Other("its keys are not valid text".to_owned()))?;
 
-fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
-    let part = |row: &Vec<Option<String>>| {
-        let [Some(part), Some(count), Some(sum)] = row.as_slice() else {
-            return None;
-        };
-        Some((part.parse().ok()?, (count.parse().ok()?, sum.clone())))
-    };
-    rows.iter().filter_map(part).collect()
-}
-
-fn parse_row_hashes(rows: &TextRows) -> RowHashes {
-    let mut all = RowHashes::new();
-    for row in rows {
-        let numbers: Vec<i64> = row.iter().flatten().filter_map(|number| number.parse().ok()).collect();
-        if let [key, row, count] = numbers[..] {
-            all.entry(key).or_default().insert(row, count);
-        }
+        Ok(Self {
+            table,
+            fingerprint,
+            bounds: keys.into_iter().flatten().flatten().collect(),
+            differing_keys: Vec::new(),
+        })
     }
-    all
-}
-
-/// The texts of the key with this hash and of its row.
-fn find_key_and_row_by_hash(rows: &TextRows, hash: i64) -> Option<(String, String)> {
-    let row = rows.iter().find(|row| row[0] == Some(hash.to_string()))?;
-    let times = match row[3].as_deref() {
-        None | Some("1") => String::new(),
-        Some(times) => format!(", {times} times"),
-    };
-    let key = row[1].clone()?;
-    let text = row[2].clone()?;
-    Some((key, text + &times))
 }
