@@ -30,7 +30,7 @@ use crate::halts::Halts;
 use crate::lab::consoles::Consoles;
 use crate::link::Network;
 use crate::patroni::Patroni;
-use crate::repair_test::SharedBaseline;
+use crate::repair_check::SharedBaseline;
 use crate::running_actions::RunningActions;
 use crate::stream_errors::StreamErrors;
 use crate::subscriptions::Subscriptions;

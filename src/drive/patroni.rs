@@ -65,7 +65,7 @@ mod watchdog;
 pub struct Patroni {
     etcd: etcd::Etcd,
     members: BTreeMap<NodeName, Member>,
-    pub network: network::Network,
+    pub network: network::ServiceRelays,
     /// The port for the learner's HAProxy, if the shells have that.
     proxy_port: Option<u16>,
     /// Ends the observers and the watchdogs.

@@ -34,7 +34,7 @@ pub struct Facts {
     /// In the order in which the server reads them.
     pub lines: Vec<Line>,
     /// The settings that a line names, or whose value comes from a file or from the command line.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<SettingRow>,
     /// When each file was last written, in whole seconds since 1970, by its path.
     pub modified_at_s: BTreeMap<String, Option<i64>>,
     /// The same for `pg_hba.conf`; None if it is missing.
@@ -57,7 +57,7 @@ pub struct Line {
 
 /// A row of `pg_settings`.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct Setting {
+pub struct SettingRow {
     pub name: String,
     #[serde(rename = "setting")]
     pub value: Option<String>,
@@ -123,7 +123,7 @@ impl Line {
     }
 }
 
-impl Setting {
+impl SettingRow {
     pub fn needs_restart(&self) -> bool {
         self.context == "postmaster"
     }
@@ -143,7 +143,7 @@ pub fn file_name(path: &str) -> &str {
 }
 
 impl Facts {
-    pub fn setting_of(&self, line: &Line) -> Option<&Setting> {
+    pub fn setting_of(&self, line: &Line) -> Option<&SettingRow> {
         self.settings.iter().find(|setting| line.sets(&setting.name))
     }
 
@@ -261,10 +261,10 @@ impl Facts {
     }
 
     /// The settings whose line was removed, but whose value is still in force.
-    pub fn removed_settings(&self) -> impl Iterator<Item = (&Setting, State)> {
+    pub fn removed_settings(&self) -> impl Iterator<Item = (&SettingRow, State)> {
         // After a syntax error, the rest of that file may be missing from the lines.
         let are_lines_complete = self.lines.iter().all(|line| line.name.is_some());
-        let is_removed = move |setting: &&Setting| {
+        let is_removed = move |setting: &&SettingRow| {
             let has_effect = setting.is_from_a_file() && setting.reset_val != setting.boot_val;
             let has_line = self.lines.iter().any(|line| line.sets(&setting.name));
             are_lines_complete && has_effect && !has_line && !setting.name.starts_with("recovery_target")

@@ -17,7 +17,7 @@ pub mod fingerprints;
 pub mod hold;
 pub mod inspection;
 pub mod learner;
-pub mod repair_test;
+pub mod repair_check;
 pub mod restore;
 pub mod rows;
 pub(crate) mod sample;

@@ -20,7 +20,7 @@ pub fn script(backup: &BackupName, store: &str, marker: i32) -> String {
     ));
 
     // In single-user mode a line break ends the statement.
-    let queries = [sql::LEDGER.replace('\n', " "), sql::repair_test::select_marker(marker)];
+    let queries = [sql::LEDGER.replace('\n', " "), sql::repair_check::select_marker(marker)];
     let statements = queries.map(|query| format!("COPY ({query}) TO PROGRAM 'cat >>rows' CSV"));
     let statements = shell_quote(&statements.join("\n"));
     let database = sql::DATABASE;

@@ -16,7 +16,7 @@ mod search;
 pub(crate) use input::KEYS;
 pub use input::StartIntent;
 pub use screen::render;
-pub use search::LessonText;
+pub use search::SearchText;
 
 /// The sign of a lesson on the core path.
 pub const CORE_MARK: &str = "◆";
@@ -56,7 +56,7 @@ pub struct MenuEntry {
     pub number: Option<u32>,
     pub title: String,
     pub summary: String,
-    pub text: LessonText,
+    pub text: SearchText,
     /// The command line that opens the same thing.
     pub command: Option<String>,
     /// The servers that it starts with.
@@ -83,7 +83,7 @@ impl MenuEntry {
             number: None,
             title: title.into(),
             summary: summary.into(),
-            text: LessonText::default(),
+            text: SearchText::default(),
             command: None,
             cluster: None,
             minutes: None,

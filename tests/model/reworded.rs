@@ -42,7 +42,7 @@ const QUOTABLE_MODULES: &[&str] = &[
 
 /// The parts of those modules that hold SQL, scripts or examples, or that no command runs.
 const EXCEPTIONS: &[&str] = &[
-    "drive/repair_test",
+    "drive/repair_check",
     "model/commands/by_hand",
     "model/commands/examples",
     "pg/archive",

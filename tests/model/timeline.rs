@@ -387,7 +387,7 @@ fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
             };
 
             seen = read.at;
-            let is_lost = |loss: &&replab_model::diagnosis::incident::Loss| {
+            let is_lost = |loss: &&replab_model::diagnosis::incident::LossPeriod| {
                 Some(loss.period.from) >= start && loss.is_one_sided != (Some(&loss.server) == read.primary.as_ref())
             };
             let placed: u64 = group

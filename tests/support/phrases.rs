@@ -183,7 +183,7 @@ phrases! {
     "src/ui/panels/lesson/mistake.rs" {
         TRY_AGAIN = "you can try again";
     }
-    "src/ui/panels/lesson/repair_test.rs" {
+    "src/ui/panels/lesson/repair_check.rs" {
         TEST_OFFER = "Press F4 to test";
     }
     "src/ui/panels/lesson/votes.rs" {

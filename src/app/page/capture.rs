@@ -7,7 +7,7 @@ use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Group, Lab, LabStage, OpId, Stamp};
 use replab_recording::RecordingIndex;
 use replab_ui::export::animation::Animation;
-use replab_ui::panels::lesson::words::{LessonText, current_lesson_text};
+use replab_ui::panels::lesson::page_text::{LessonText, current_lesson_text};
 use replab_ui::view::Medium;
 use replab_ui::{Panel, Shade, View};
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use replab_report::markup::{Markup, text_direction};
 use replab_scenario::course::Language;
 use replab_scenario::recipes::Recipe;
 use replab_ui::class::Poll;
-use replab_ui::panels::lesson::words::{ExecutedSql, LessonText};
+use replab_ui::panels::lesson::page_text::{ExecutedSql, LessonText};
 
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};

@@ -11,7 +11,7 @@ use replab_recording::keyframes::Mark;
 use replab_ui::View;
 use replab_ui::class::ClassStatus;
 use replab_ui::export::animation::Animation;
-use replab_ui::panels::lesson::words::current_lesson_text;
+use replab_ui::panels::lesson::page_text::current_lesson_text;
 use replab_ui::view::Medium;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use replab_scenario::Scenario;
 use replab_scenario::course::{Course, CourseLesson};
-use replab_ui::start_menu::{Latest, LessonText, MenuEntry, MenuTarget};
+use replab_ui::start_menu::{Latest, MenuEntry, MenuTarget, SearchText};
 
 use crate::app::cmd::list::recording_number;
 use crate::app::progress::{CourseProgress, LessonCompletion};
@@ -31,7 +31,7 @@ impl CourseStatus<'_> {
         let mut entry = MenuEntry {
             group: lesson.part_heading(),
             number: Some(lesson.number),
-            text: LessonText::of(script),
+            text: SearchText::of(script),
             command: Some(format!("replab {}", self.course.play_arguments(&lesson.source))),
             cluster: Some(file.topology.clone()),
             minutes: file.minutes,

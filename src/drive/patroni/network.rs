@@ -20,7 +20,7 @@ use crate::link::{self, Link, LinkEnds, NetworkConditions};
 use crate::{Context, Result};
 
 #[derive(Debug, Default)]
-pub struct Network {
+pub struct ServiceRelays {
     /// The relays to REST APIs and to etcd's members. Those to servers are the lab's usual ones.
     relays: Vec<(LinkEnds, Link)>,
     /// The routers of each node's server and API.
@@ -35,7 +35,7 @@ pub fn application_name_of_tools(node: &NodeName) -> String {
     format!("Patroni on {node}")
 }
 
-impl Network {
+impl ServiceRelays {
     /// Starts all relays and routers. `apis` has the address at which each node's API will listen.
     pub(super) async fn start(
         lab: &Context,

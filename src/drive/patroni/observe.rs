@@ -6,8 +6,8 @@ use std::time::Duration;
 use replab_model::NodeName;
 use replab_model::cluster::patroni::Service;
 use replab_model::cluster::patroni::log::message_in;
-use replab_model::cluster::patroni::messages::is_routine;
 use replab_model::cluster::patroni::observations::PatroniObservation;
+use replab_model::cluster::patroni::recent_log::is_routine;
 
 use super::Patroni;
 use crate::Context;

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use super::api::Api;
 use super::etcd::{Etcd, TOKEN_KEY_FILE};
-use super::network::Network;
+use super::network::ServiceRelays;
 use super::{Member, Patroni, observe, watchdog};
 use crate::{Context, Failure, Operation, Result};
 
@@ -88,7 +88,7 @@ async fn prepare(lab: &Context, plan: PatroniPlan) -> Result<Patroni> {
         watchdog_is_armed: false.into(),
     };
     Ok(Patroni {
-        network: Network::start(lab, &apis, &etcd).await?,
+        network: ServiceRelays::start(lab, &apis, &etcd).await?,
         etcd: Etcd::new(etcd, password.clone()),
         members: apis.iter().map(|(node, api)| (node.clone(), member(api))).collect(),
         proxy_port: plan.haproxy.then(|| services.claim_port()).transpose()?,

@@ -138,7 +138,8 @@ impl<'a> TableDiff<'a> {
     async fn divide_into_parts(table: &'a Table, server: &mut Session) -> Result<Self> {
         let fingerprint = Fingerprint::new(table);
         let rows = server.query(&fingerprint.part_bounds_query()).await?;
-        let keys = decode_selected_rows(&rows).ok_or_else(|| Failure::Other("its keys are not valid text".to_owned()))?;
+        let keys =
+            decode_selected_rows(&rows).ok_or_else(|| Failure::Other("its keys are not valid text".to_owned()))?;
 
         Ok(Self {
             table,

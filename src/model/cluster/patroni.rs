@@ -13,8 +13,8 @@ use crate::{Group, Node, NodeName, Stamp};
 pub(crate) mod clients;
 pub(crate) mod handovers;
 pub mod log;
-pub mod messages;
 pub mod observations;
+pub mod recent_log;
 
 /// The cluster's name: Patroni's `scope`.
 pub const SCOPE: &str = "lab";

@@ -17,9 +17,9 @@ use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
 
 mod branches;
 pub(crate) mod copies;
-pub(crate) mod messages;
 pub mod plan;
 pub mod target;
+pub(crate) mod wording;
 
 /// The name of a base backup, with the same rules as a node's name.
 pub type BackupName = NodeName;

@@ -7,7 +7,7 @@ use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::restore::plan::{DiskSpace, RestoreAction};
 use crate::cluster::restore::target::RestoreRequest;
-use crate::cluster::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, messages};
+use crate::cluster::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, wording};
 use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_none_in_progress, require_primary, require_running,
     require_unused_name,
@@ -77,7 +77,7 @@ impl CommandHandler for RestoreCommand {
 
     fn explain_failure(&self, model: Model) -> Option<String> {
         if let Self::Restore(request) = self {
-            messages::explain_failure(model, request)
+            wording::explain_failure(model, request)
         } else {
             None
         }
@@ -158,9 +158,9 @@ impl CommandHandler for RestoreCommand {
             | (Self::Count(node), RestoreOutput::Counted(reading)) => {
                 let restore = model.node(node).and_then(|node| model.restore_of(node));
                 restore.map(|restore| {
-                    let (tone, mut sentences) = messages::describe_copy(model, restore, reading);
+                    let (tone, mut sentences) = wording::describe_copy(model, restore, reading);
                     if let Self::Restore(request) = self {
-                        sentences.extend(messages::describe_other_branches(
+                        sentences.extend(wording::describe_other_branches(
                             model,
                             request,
                             restore,
@@ -320,11 +320,11 @@ pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Co
 pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, output: &RestoreOutput) -> (Tone, String) {
     let restore = model.node(name).and_then(|node| model.restore_of(node));
     let timeline = restore.and_then(|restore| restore.promoted_to).unwrap_or_default();
-    let promotion = messages::describe_promotion(name, timeline);
+    let promotion = wording::describe_promotion(name, timeline);
     let (Some(restore), RestoreOutput::Counted(reading)) = (restore, output) else {
         return (Tone::Plain, promotion);
     };
 
-    let (tone, sentences) = messages::describe_copy(model, restore, reading);
+    let (tone, sentences) = wording::describe_copy(model, restore, reading);
     (tone, format!("{promotion}; {}", sentences[0]))
 }

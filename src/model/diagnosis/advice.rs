@@ -31,12 +31,12 @@ const RETRY_AFTER_MS: u64 = 60_000;
 const UNIQUE_VIOLATION: &str = "23505";
 
 /// A lab command, and what the user must know before running it.
-struct Step {
+struct AdviceStep {
     command: Command,
     warning: Option<String>,
 }
 
-impl Step {
+impl AdviceStep {
     fn new(command: impl Into<Command>) -> Self {
         Self {
             command: command.into(),
@@ -122,7 +122,7 @@ impl Model<'_> {
         }
 
         let named = diagnosis.lab_command.take();
-        let fix = named.map(Step::new).or_else(|| self.fix_from_cluster(finding));
+        let fix = named.map(AdviceStep::new).or_else(|| self.fix_from_cluster(finding));
         if let Some(step) = fix.and_then(|fix| self.first_valid_step(fix)) {
             diagnosis.explanation.extend(step.warning);
             diagnosis.lab_command = Some(step.command.for_group(group));
@@ -138,7 +138,7 @@ impl Model<'_> {
     /// other commands protect that primary, so they only apply to a rejoin.
     pub(super) fn valid_command_towards(self, command: Command) -> Option<Command> {
         let command = if command.facts().is_rejoin() {
-            self.first_valid_step(Step::new(command))?.command
+            self.first_valid_step(AdviceStep::new(command))?.command
         } else {
             Some(command).filter(|command| !self.has_just_failed(command) && self.would_accept(command))?
         };
@@ -146,7 +146,7 @@ impl Model<'_> {
     }
 
     /// What to run first on the way to `fix`; None if nothing would work now.
-    fn first_valid_step(self, fix: Step) -> Option<Step> {
+    fn first_valid_step(self, fix: AdviceStep) -> Option<AdviceStep> {
         let step = self.prerequisite_of(&fix.command).unwrap_or(fix);
         if self.has_just_failed(&step.command) {
             return self.first_valid_step(fallback_for(&step.command)?);
@@ -162,7 +162,7 @@ impl Model<'_> {
     }
 
     /// The command that must run before this one can succeed, or be safe.
-    fn prerequisite_of(self, command: &Command) -> Option<Step> {
+    fn prerequisite_of(self, command: &Command) -> Option<AdviceStep> {
         let facts = command.facts();
         let node = self.node(facts.names.first()?)?;
         let primary = self.primary_node()?;
@@ -174,13 +174,16 @@ impl Model<'_> {
                 "makes way for {}, which won't have the rows that were written on {rival}",
                 primary.name
             );
-            return Some(Step::with_warning(PowerAction::Stop.command_for(rival), &consequence));
+            return Some(AdviceStep::with_warning(
+                PowerAction::Stop.command_for(rival),
+                &consequence,
+            ));
         }
 
         let is_thaw = facts.effect_on(&node.name) == Some(ProcessEffect::Thaws);
         let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
         if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {
-            return Some(Step::new(HandoverCommand::Fence(node.name.clone())));
+            return Some(AdviceStep::new(HandoverCommand::Fence(node.name.clone())));
         }
 
         let rival = self.rival_primaries().next().filter(|_| node.name == primary.name);
@@ -191,11 +194,11 @@ impl Model<'_> {
             .shared
             .links
             .faults_in_both_directions(&node.name.clone().into(), &source.clone().into());
-        (needs_link && (up.blocks() || down.blocks())).then(|| Step::new(Command::HEAL))
+        (needs_link && (up.blocks() || down.blocks())).then(|| AdviceStep::new(Command::HEAL))
     }
 
     /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.
-    fn replacement_of_primary(self, finding: &Finding) -> Option<Step> {
+    fn replacement_of_primary(self, finding: &Finding) -> Option<AdviceStep> {
         const FAILURES: [Symptom; 5] = [
             Symptom::Down,
             Symptom::Frozen,
@@ -209,9 +212,9 @@ impl Model<'_> {
 
         let is_safe = || matches!(self.takeover(), Some(Takeover::By { .. })) && self.takeover_risk().is_none();
         let step = if self.patroni.is_some() {
-            Step::new(PatroniCommand::SkipLease)
+            AdviceStep::new(PatroniCommand::SkipLease)
         } else if finding.node.has_failed() && self.rival_primaries().next().is_none() && is_safe() {
-            Step::with_warning(
+            AdviceStep::with_warning(
                 HandoverCommand::Failover { allow_loss: false },
                 "replaces the primary instead, and loses any asynchronous writes that haven't reached a standby",
             )
@@ -222,7 +225,7 @@ impl Model<'_> {
     }
 
     /// The fix for a finding whose cause names none.
-    fn fix_from_cluster(self, finding: &Finding) -> Option<Step> {
+    fn fix_from_cluster(self, finding: &Finding) -> Option<AdviceStep> {
         if finding.symptom == Symptom::NoAnswer {
             self.fix_for_recovery_without_wal(finding.node)
         } else if finding.symptom == Symptom::FollowsRival && self.patroni.is_none() {
@@ -231,7 +234,9 @@ impl Model<'_> {
             None
         } else if finding.symptom == Symptom::Down && has_unknown_error(finding) && finding.node.is_standby() {
             // If the start fails, the next advice is to rejoin.
-            Some(Step::new(PowerAction::Start.command_for(finding.node.name.clone())))
+            Some(AdviceStep::new(
+                PowerAction::Start.command_for(finding.node.name.clone()),
+            ))
         } else if finding.cause == Cause::Rule {
             self.fix_for_unmet_rule(finding.node)
         } else if finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node {
@@ -247,7 +252,7 @@ impl Model<'_> {
 
     /// A standby that was rewound or copied accepts no connections until it has received some WAL. No sample can show
     /// its upstream yet, so the primary counts too.
-    fn fix_for_recovery_without_wal(self, node: &Node) -> Option<Step> {
+    fn fix_for_recovery_without_wal(self, node: &Node) -> Option<AdviceStep> {
         let (_, why) = node.unreachable.as_ref()?;
         if find_client_error(&why.message)?.name != CauseName::StillRecovering || node.is_restored {
             return None;
@@ -256,11 +261,11 @@ impl Model<'_> {
         let mut sources = node.upstream.iter().chain(&self.primary);
         let source = sources.find(|source| self.has_blocked_link(&node.name, source))?;
         let effect = format!("repairs its link to {source}, which can't carry any WAL now");
-        Some(Step::with_warning(Command::HEAL, &effect))
+        Some(AdviceStep::with_warning(Command::HEAL, &effect))
     }
 
     /// Gives a standby the primary as its upstream, if its own is down, gone, a former primary, or unable to serve it.
-    fn fix_for_lost_upstream(self, finding: &Finding) -> Option<Step> {
+    fn fix_for_lost_upstream(self, finding: &Finding) -> Option<AdviceStep> {
         let standby = finding.node;
         let primary = self.group.primary_node().filter(|node| node.accepts_writes())?;
         let is_lost = match self.upstream_of(standby) {
@@ -278,7 +283,7 @@ impl Model<'_> {
         if may_move && self.can_follow(standby, primary) && !standby.follows(&primary.name) {
             Some(follow_step(standby, primary))
         } else if is_lost {
-            Some(Step::new(rejoin(&standby.name)))
+            Some(AdviceStep::new(rejoin(&standby.name)))
         } else {
             self.last_resort_for(finding)
         }
@@ -290,16 +295,16 @@ impl Model<'_> {
     }
 
     /// A standby that is stuck for no known reason can start over, unless it may have the only copy of some writes.
-    fn last_resort_for(self, finding: &Finding) -> Option<Step> {
+    fn last_resort_for(self, finding: &Finding) -> Option<AdviceStep> {
         let standby = finding.node;
         // Then neither it nor the primary could read what they had received after that point.
         let is_stuck_at_fork = finding.symptom == Symptom::NotReplaying && self.has_replayed_up_to_fork(standby);
         let is_safe = standby.is_standby() && (is_stuck_at_fork || !self.may_have_writes_that_primary_lacks(standby));
-        is_safe.then(|| Step::with_warning(rejoin(&standby.name), "is the last resort, if nothing else helps"))
+        is_safe.then(|| AdviceStep::with_warning(rejoin(&standby.name), "is the last resort, if nothing else helps"))
     }
 
     /// Repairs the archive after a split brain, or makes a gap in it irrelevant.
-    fn fix_for_archive(self, finding: &Finding) -> Option<Step> {
+    fn fix_for_archive(self, finding: &Finding) -> Option<AdviceStep> {
         let primary = finding.node;
         let is_other_writer = |node: &Node| {
             node.name != primary.name
@@ -317,7 +322,7 @@ impl Model<'_> {
                 "keeps the restored copy {} from writing to the same archive",
                 other.name
             );
-            return other.is_restored.then(|| Step::with_warning(stop, &effect));
+            return other.is_restored.then(|| AdviceStep::with_warning(stop, &effect));
         }
 
         if let Some(id) = self.foreign_archive_timeline() {
@@ -334,11 +339,11 @@ impl Model<'_> {
             finding.cause,
             Cause::Archive(ArchiveCause::Hole | ArchiveCause::MissingHistory(_))
         );
-        has_gap.then(|| Step::new(RestoreCommand::Backup { name: None, from: None }))
+        has_gap.then(|| AdviceStep::new(RestoreCommand::Backup { name: None, from: None }))
     }
 
     /// Makes the primary's rule satisfiable. None if its standbys only need the fixes for their own findings.
-    fn fix_for_unmet_rule(self, primary: &Node) -> Option<Step> {
+    fn fix_for_unmet_rule(self, primary: &Node) -> Option<AdviceStep> {
         let name = &primary.name;
         if self.primary.as_ref() != Some(name) || self.write_target_name() != Some(name) {
             return None;
@@ -360,13 +365,13 @@ impl Model<'_> {
 
         let is_missed = |removed: &&NodeName| self.node(removed).is_none() && rule.matches_standby(removed.as_str());
         if let Some(removed) = self.removed_nodes.iter().find(is_missed) {
-            return Some(Step::new(MemberCommand::Add {
+            return Some(AdviceStep::new(MemberCommand::Add {
                 name: removed.clone(),
                 from: None,
             }));
         }
         if let Some(renamed) = carried_rule::with_standbys(&rule, others()) {
-            return Some(Step::with_warning(
+            return Some(AdviceStep::with_warning(
                 RuleCommand::Sync(renamed),
                 "replaces the names that match none of the lab's standbys",
             ));
@@ -374,13 +379,13 @@ impl Model<'_> {
 
         let names: Vec<String> = others().map(|node| node.application_name().to_owned()).collect();
         let weaker = rule.with_list(names.len().min(required) as u32, names);
-        Some(Step::with_warning(
+        Some(AdviceStep::with_warning(
             RuleCommand::Sync(weaker),
             "weakens the guarantee, so a failover could lose more; to keep it, add standbys instead",
         ))
     }
 
-    fn fix_for_duplicate_key(self, finding: &Finding) -> Option<Step> {
+    fn fix_for_duplicate_key(self, finding: &Finding) -> Option<AdviceStep> {
         let row = finding.subscription()?;
         let status = self
             .shared
@@ -395,7 +400,7 @@ impl Model<'_> {
             from: status.from.clone(),
             to: status.to.clone(),
         };
-        Some(Step::with_warning(
+        Some(AdviceStep::with_warning(
             skip,
             "discards that whole transaction on the subscriber",
         ))
@@ -406,8 +411,8 @@ fn has_unknown_error(finding: &Finding) -> bool {
     matches!(finding.cause, Cause::Logged(error) if error.known().is_none())
 }
 
-fn follow_step(standby: &Node, upstream: &Node) -> Step {
-    Step::new(MemberCommand::Follow {
+fn follow_step(standby: &Node, upstream: &Node) -> AdviceStep {
+    AdviceStep::new(MemberCommand::Follow {
         standby: standby.name.clone(),
         upstream: upstream.name.clone(),
     })
@@ -424,28 +429,28 @@ fn has_found_different_file(finding: &Finding) -> bool {
 }
 
 /// Moves another primary's files out of the archive. The reload makes the archiver try again at once.
-fn set_aside_step(primary: &Node, files: &str) -> Step {
+fn set_aside_step(primary: &Node, files: &str) -> AdviceStep {
     let script = format!("mv \"$ARCHIVE\"/{files} \"$(mktemp -d ~/old.XXXXXX)\" && pg_ctl reload");
     let warning = " The lab command moves the other primary's files out of the archive, so a restore can no longer \
                    recover the writes that only that server had.";
-    Step {
+    AdviceStep {
         command: ShellLine::new(&primary.name, script).into(),
         warning: Some(warning.to_owned()),
     }
 }
 
 /// The more drastic step for when this command has failed.
-fn fallback_for(failed: &Command) -> Option<Step> {
+fn fallback_for(failed: &Command) -> Option<AdviceStep> {
     let facts = failed.facts();
     let node = facts.names.first()?;
     if facts.repoints || *failed == PowerAction::Start.command_for(node.clone()) {
-        return Some(Step::new(rejoin(node)));
+        return Some(AdviceStep::new(rejoin(node)));
     }
     if *failed != rejoin(node).into() {
         return None;
     }
 
-    Some(Step::with_warning(
+    Some(AdviceStep::with_warning(
         rebuild(node),
         "goes ahead even if the rows can't be counted",
     ))

@@ -71,7 +71,7 @@ struct OutagePhases {
 
 /// Acknowledged writes that `verify` found missing. The length of their period is the recovery point (RPO).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Loss {
+pub struct LossPeriod {
     pub period: AckPeriod,
     /// Whether only `server` has them, one side of a split brain. Otherwise `server` is the primary, and lacks them.
     pub is_one_sided: bool,
@@ -92,7 +92,7 @@ pub struct IncidentLog {
     /// Oldest first, like the next two.
     pub incidents: Vec<Incident>,
     pub outages: Vec<Outage>,
-    pub losses: Vec<Loss>,
+    pub losses: Vec<LossPeriod>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     phases: Option<OutagePhases>,
     /// The log is complete up to this moment.
@@ -499,7 +499,7 @@ impl IncidentLog {
         let mut found = Vec::new();
         for missing in missing_writes(model, verification) {
             for period in self.acks.periods_of(&missing.ids) {
-                found.push(Loss {
+                found.push(LossPeriod {
                     period,
                     is_one_sided: missing.is_one_sided,
                     server: missing.server.clone(),
@@ -553,8 +553,8 @@ fn are_commits_blocked(model: Model) -> bool {
     }
 }
 
-/// The writes of a [`Loss`], before they are divided into periods.
-struct MissingWrites<'a> {
+/// The writes of a [`LossPeriod`], before they are divided into periods.
+struct UndividedLoss<'a> {
     server: &'a NodeName,
     is_one_sided: bool,
     ids: WriteIds,
@@ -563,7 +563,7 @@ struct MissingWrites<'a> {
 
 /// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks, by
 /// the change that lost them.
-fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<MissingWrites<'a>> {
+fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<UndividedLoss<'a>> {
     let acked = ids_union(&model.ledger.acked, &model.ledger.warned);
     let mut lost = verification.lost_ids.clone();
     let mut sets = Vec::new();
@@ -576,7 +576,7 @@ fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<Missi
     if has_choice {
         for (name, side) in &verification.sides {
             lost = ids_difference(&lost, &side.only);
-            sets.push(MissingWrites {
+            sets.push(UndividedLoss {
                 server: name,
                 is_one_sided: true,
                 ids: ids_intersection(&side.only, &acked),
@@ -588,7 +588,7 @@ fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<Missi
     let Some(primary) = &verification.primary else {
         return sets;
     };
-    let missing_on_primary = |ids, lost_at| MissingWrites {
+    let missing_on_primary = |ids, lost_at| UndividedLoss {
         server: primary,
         is_one_sided: false,
         ids,

@@ -48,12 +48,12 @@
 
 mod actions;
 mod checks;
-mod fault_test;
+mod fault_experiment;
 mod goal_queries;
 mod mistakes;
 mod query;
 mod reader;
-mod repair_test;
+mod repair_check;
 mod target_state;
 mod task;
 mod task_start;
@@ -62,7 +62,7 @@ mod your_turn;
 
 pub use goal_queries::on_goal_answer;
 pub use reader::{handle_playback_key, resume_at_bookmark};
-pub use repair_test::{on_shell_activity, on_shell_typing, on_test_result};
+pub use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
 pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};

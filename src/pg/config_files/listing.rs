@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::escape_control_chars;
 
-use super::{Assignment, Facts, HbaRule, Setting, State, file_name};
+use super::{Assignment, Facts, HbaRule, SettingRow, State, file_name};
 use crate::conninfo::without_passwords;
 
 const COLUMNS: [&str; 6] = ["file", "line", "says", "means", "subject", "amiss"];
@@ -33,7 +33,7 @@ struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    fn of_setting(file: &'a str, setting: &'a Setting, remark: String) -> Self {
+    fn of_setting(file: &'a str, setting: &'a SettingRow, remark: String) -> Self {
         Self {
             file,
             line: None,
@@ -146,7 +146,7 @@ fn row_of_hba_rule(rule: &HbaRule) -> Row<'_> {
 }
 
 /// Why a line isn't in force; empty if it is.
-pub fn describe_state(state: &State, setting: Option<&Setting>) -> String {
+pub fn describe_state(state: &State, setting: Option<&SettingRow>) -> String {
     match state {
         State::InForce | State::Repeated => String::new(),
         State::InForceByDefault => "ALTER DATABASE or ALTER ROLE overrides it for some sessions".to_owned(),
@@ -157,15 +157,15 @@ pub fn describe_state(state: &State, setting: Option<&Setting>) -> String {
     }
 }
 
-pub fn describe_removal(setting: &Setting) -> String {
+pub fn describe_removal(setting: &SettingRow) -> String {
     format!(
         "no longer in the file, but in force until a {}",
         reload_or_restart(Some(setting))
     )
 }
 
-fn reload_or_restart(setting: Option<&Setting>) -> &'static str {
-    if setting.is_some_and(Setting::needs_restart) {
+fn reload_or_restart(setting: Option<&SettingRow>) -> &'static str {
+    if setting.is_some_and(SettingRow::needs_restart) {
         "restart"
     } else {
         "reload"

@@ -5,7 +5,7 @@ const AUTO: &str = "/data/postgresql.auto.conf";
 const RELOAD_S: i64 = 100;
 
 /// A setting that has this value from the first line of `postgresql.conf`.
-fn setting(name: &str, in_force: &str) -> Setting {
+fn setting(name: &str, in_force: &str) -> SettingRow {
     let (vartype, unit, context, choices) = match name {
         "wal_compression" => ("enum", None, "superuser", Some("pglz lz4 off")),
         "synchronous_commit" => ("enum", None, "user", Some("local remote_apply on off")),
@@ -19,7 +19,7 @@ fn setting(name: &str, in_force: &str) -> Setting {
         "seq_page_cost" => ("real", None, "user", None),
         _ => ("string", None, "user", None),
     };
-    Setting {
+    SettingRow {
         name: name.to_owned(),
         reset_val: Some(in_force.to_owned()),
         unit: unit.map(str::to_owned),
@@ -31,7 +31,7 @@ fn setting(name: &str, in_force: &str) -> Setting {
         source: "configuration file".to_owned(),
         sourcefile: Some(MAIN.to_owned()),
         sourceline: Some(1),
-        ..Setting::default()
+        ..SettingRow::default()
     }
 }
 
@@ -51,7 +51,7 @@ fn with_error(line: Line) -> Line {
 }
 
 /// The files were written so many seconds after the reload.
-fn facts(lines: Vec<Line>, setting: Setting, edited_s: i64) -> Facts {
+fn facts(lines: Vec<Line>, setting: SettingRow, edited_s: i64) -> Facts {
     Facts {
         loaded_at_us: RELOAD_S * 1_000_000 + 500_000,
         lines,

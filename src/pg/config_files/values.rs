@@ -2,7 +2,7 @@
 
 use replab_model::vocabulary::units::{SIZES, TIMES, unit_factor};
 
-use super::Setting;
+use super::SettingRow;
 
 /// The text settings whose value PostgreSQL rewrites, apart from case and spaces.
 const REWRITTEN: [&str; 5] = [
@@ -27,7 +27,7 @@ impl Comparison {
     }
 }
 
-pub(super) fn compare(value: &str, setting: &Setting) -> Comparison {
+pub(super) fn compare(value: &str, setting: &SettingRow) -> Comparison {
     let in_force = setting.reset_val.as_deref().unwrap_or_default();
     let as_text = compare_texts(value, in_force);
     if as_text == Comparison::Same {
@@ -48,7 +48,7 @@ pub(super) fn compare_texts(value: &str, in_force: &str) -> Comparison {
     Comparison::of(normalize(value) == normalize(in_force))
 }
 
-fn compare_numbers(value: &str, in_force: &str, setting: &Setting) -> Option<Comparison> {
+fn compare_numbers(value: &str, in_force: &str, setting: &SettingRow) -> Option<Comparison> {
     let number = parse_number(value, setting)?;
     let in_force: f64 = in_force.parse().ok()?;
     // An integer is rounded, and a real number is shown with six digits.
@@ -61,14 +61,14 @@ fn compare_numbers(value: &str, in_force: &str, setting: &Setting) -> Option<Com
 }
 
 /// None for a spelling that `enumvals` hides, such as `on` for `wal_compression`.
-fn compare_choices(value: &str, in_force: &str, setting: &Setting) -> Option<Comparison> {
+fn compare_choices(value: &str, in_force: &str, setting: &SettingRow) -> Option<Comparison> {
     Some(Comparison::of(
         parse_choice(value, setting)?.eq_ignore_ascii_case(in_force),
     ))
 }
 
 /// Whether the value is known to be one that the setting accepts.
-pub(super) fn is_valid(value: &str, setting: &Setting) -> bool {
+pub(super) fn is_valid(value: &str, setting: &SettingRow) -> bool {
     let limit = |text: &Option<String>| text.as_ref()?.parse::<f64>().ok();
     match setting.vartype.as_str() {
         "integer" | "real" => parse_number(value, setting)
@@ -79,7 +79,7 @@ pub(super) fn is_valid(value: &str, setting: &Setting) -> bool {
 }
 
 /// The value as `pg_settings` would show it.
-fn parse_choice<'a>(value: &str, setting: &'a Setting) -> Option<&'a str> {
+fn parse_choice<'a>(value: &str, setting: &'a SettingRow) -> Option<&'a str> {
     let switch = parse_switch(value);
     let Some(choices) = &setting.enumvals else {
         return switch;
@@ -102,7 +102,7 @@ fn parse_switch(value: &str) -> Option<&'static str> {
 }
 
 /// The number in the setting's own unit. An integer may be octal or hexadecimal.
-fn parse_number(value: &str, setting: &Setting) -> Option<f64> {
+fn parse_number(value: &str, setting: &SettingRow) -> Option<f64> {
     let value = value.trim();
     if let Some(digits) = value.strip_prefix("0x") {
         return i64::from_str_radix(digits, 16).ok().map(|number| number as f64);

@@ -49,11 +49,11 @@ pub struct UserTable {
     pub is_locked: bool,
     /// Without one, a published table refuses DELETE.
     pub has_replica_identity: bool,
-    columns: Vec<Column>,
+    columns: Vec<TestColumn>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub struct Column {
+pub struct TestColumn {
     pub name: String,
     /// None for a type that another server may lack.
     built_in_type: Option<String>,
@@ -76,8 +76,8 @@ impl UserTable {
     }
 
     /// Each column that the copy has too, with the copy's.
-    pub fn columns_paired_with<'a>(&'a self, copy: &'a Self) -> Vec<(&'a Column, &'a Column)> {
-        let pair = |own: &'a Column| Some((own, copy.columns.iter().find(|other| other.name == own.name)?));
+    pub fn columns_paired_with<'a>(&'a self, copy: &'a Self) -> Vec<(&'a TestColumn, &'a TestColumn)> {
+        let pair = |own: &'a TestColumn| Some((own, copy.columns.iter().find(|other| other.name == own.name)?));
         self.columns.iter().filter_map(pair).collect()
     }
 
@@ -100,7 +100,7 @@ impl UserTable {
     }
 
     fn row_hash(&self) -> String {
-        let value = |column: &Column| {
+        let value = |column: &TestColumn| {
             let type_name = column.built_in_type.as_deref().unwrap_or("text");
             format!("{}::text::{type_name}", ident(&column.name))
         };
@@ -135,7 +135,7 @@ impl UserTable {
     }
 }
 
-impl Column {
+impl TestColumn {
     /// A constraint of this column that the other doesn't have, in words.
     pub fn constraint_missing_from(&self, other: &Self) -> Option<&'static str> {
         if self.is_required && !other.is_required {

@@ -27,12 +27,12 @@ pub(crate) mod height;
 pub(crate) mod mentions;
 mod mistake;
 mod next;
-mod repair_test;
+pub mod page_text;
+mod repair_check;
 pub(crate) mod sql_answers;
 pub(crate) mod text;
 mod turn;
 mod votes;
-pub mod words;
 
 /// Longer lines are hard to read.
 const MAX_TEXT_WIDTH: u16 = 110;
@@ -337,7 +337,7 @@ fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let mut items = repair_test::items(script, view);
+    let mut items = repair_check::items(script, view);
     for (is_met, text) in goal::parts(script, model, view) {
         if is_met {
             items.push(("✔\u{a0}", theme.good, text));

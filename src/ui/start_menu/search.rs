@@ -37,12 +37,12 @@ const SYNONYMS: [(&[&str], &str); 8] = [
 
 /// The searchable words of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LessonText {
+pub struct SearchText {
     headings: String,
     body: String,
 }
 
-impl LessonText {
+impl SearchText {
     /// A match must not give away a cause or an answer. An exercise or a student's copy therefore contributes only the
     /// texts up to its first question or task, and none of the commands that prepare the fault. A built-in core lesson
     /// teaches its subject even if it has a task, so only its hints and solutions are left out.
@@ -135,7 +135,7 @@ struct Relevance {
 
 impl Relevance {
     fn of(entry: &MenuEntry, phrase: &str, words: &[Word]) -> Self {
-        let LessonText { headings, body } = &entry.text;
+        let SearchText { headings, body } = &entry.text;
         let title = normalize(&format!("{} {}", entry.number_label(), entry.title));
         let label = label_of(entry);
 

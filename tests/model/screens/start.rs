@@ -11,7 +11,7 @@ use replab_model::lessons::script::StepKind;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Key, KeyInput};
-use replab_ui::start_menu::{Latest, LessonText, MenuEntry, MenuTarget, Page, StartIntent, StartMenu, render};
+use replab_ui::start_menu::{Latest, MenuEntry, MenuTarget, Page, SearchText, StartIntent, StartMenu, render};
 use replab_ui::view::View;
 use replab_ui::windows::help::HelpWindow;
 
@@ -33,7 +33,7 @@ fn menu() -> StartMenu {
         menu.lessons.push(MenuEntry {
             group: lesson.part.clone(),
             number: Some(lesson.number),
-            text: LessonText::of(&file.script),
+            text: SearchText::of(&file.script),
             cluster: Some(file.topology),
             minutes: file.minutes,
             result: (lesson.number <= 4).then(|| "done 2026-12-01, 2 of 3 questions right".into()),
@@ -266,7 +266,7 @@ fn search_gives_no_cause_away() {
             { say = "The secret" },
         ]"#;
     let mut menu = menu();
-    menu.lessons[0].text = LessonText::of(&replab_scenario::parse("t", incident).unwrap().script);
+    menu.lessons[0].text = SearchText::of(&replab_scenario::parse("t", incident).unwrap().script);
     assert!(search(&menu, "complaint").contains(&1));
     for (cause, lesson) in [
         ("secret", 1),

@@ -37,7 +37,11 @@ pub(super) struct Suspect {
 
 impl Comparison<'_> {
     /// Counts the rows of the equal parts as identical, and returns the slices of the other parts.
-    pub(super) async fn compare_checksums(&mut self, sides: &mut [Session], diff: &TableDiff<'_>) -> Result<Vec<Suspect>> {
+    pub(super) async fn compare_checksums(
+        &mut self,
+        sides: &mut [Session],
+        diff: &TableDiff<'_>,
+    ) -> Result<Vec<Suspect>> {
         let (on_a, on_b) = self.read_checksums(sides, diff).await?;
         let all_parts: BTreeSet<usize> = on_a.keys().chain(on_b.keys()).copied().collect();
 
@@ -61,7 +65,11 @@ impl Comparison<'_> {
 
     async fn read_checksums(&self, sides: &mut [Session], diff: &TableDiff<'_>) -> Result<(Checksums, Checksums)> {
         let clients_are_writing = self.op.lab.has_write_load() && !self.is_held;
-        let batch_size = if clients_are_writing { PARTS_PER_BATCH } else { usize::MAX };
+        let batch_size = if clients_are_writing {
+            PARTS_PER_BATCH
+        } else {
+            usize::MAX
+        };
 
         let mut on_a = Checksums::new();
         let mut on_b = Checksums::new();

@@ -92,14 +92,21 @@ impl Comparison<'_> {
             let reading = read_slice(sides, diff, suspect).await?;
             unequal_rows += reading.unequal.len() as u64;
             let rounds = DiffRounds::with_time_limit(REREAD_TIMEOUT);
-            pending.extend(evaluate(PendingSlice { suspect, rounds }, reading, diff, &mut self.result));
+            pending.extend(evaluate(
+                PendingSlice { suspect, rounds },
+                reading,
+                diff,
+                &mut self.result,
+            ));
         }
         Ok(pending)
     }
 }
 
 async fn read_slice(sides: &mut [Session], diff: &TableDiff<'_>, suspect: Suspect) -> Result<Reading> {
-    let query = diff.fingerprint.row_hashes_query(&diff.bounds, suspect.part, suspect.slice);
+    let query = diff
+        .fingerprint
+        .row_hashes_query(&diff.bounds, suspect.part, suspect.slice);
     let answers = session::query_all(sides, &query).await?;
     let mut rows_on_a = parse_row_hashes(&answers[0]);
     let mut rows_on_b = parse_row_hashes(&answers[1]);

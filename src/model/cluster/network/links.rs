@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeName;
 
-mod words;
+mod syntax;
 
-pub use words::LinkSyntaxError;
-pub(crate) use words::rate;
+pub use syntax::LinkSyntaxError;
+pub(crate) use syntax::rate;
 
 const LONGEST_DELAY_US: u64 = 60_000_000;
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{DynamicConfig, EtcdKeys, ExitReason, MemberStatus, Service, ServiceState, SynchronousMode};
-use super::{clients, handovers, messages};
+use super::{clients, handovers, recent_log};
 use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::promotion;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
@@ -59,7 +59,7 @@ pub(crate) fn on_observation(model: &mut ModelMut, observation: PatroniObservati
                 patroni.etcd_error = Some(why);
             }
         }
-        PatroniObservation::Log(name, lines) => messages::follow_log(model, &name, lines),
+        PatroniObservation::Log(name, lines) => recent_log::follow_log(model, &name, lines),
         PatroniObservation::Watchdog(name, event) => on_watchdog(model, &name, event),
     }
     follow(model)

@@ -1,4 +1,4 @@
-//! What a commit waits for now on the server that the clients write to, as sentences. `sync_rule/words.rs` has those
+//! What a commit waits for now on the server that the clients write to, as sentences. `sync_rule/wording.rs` has those
 //! about the rule itself.
 
 use crate::cluster::replication::sync_rule::{self, RuleContext, SyncRule};

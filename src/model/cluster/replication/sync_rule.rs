@@ -6,9 +6,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 mod grammar;
-mod words;
+mod wording;
 
-pub use words::{CandidateState, RuleContext, SyncCandidate, explain};
+pub use wording::{CandidateState, RuleContext, SyncCandidate, explain};
 
 /// Which standbys a commit waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::{Role, Sample};
-use crate::cluster::restore::{CopyReading, Restore, RestoredWrites, messages};
+use crate::cluster::restore::{CopyReading, Restore, RestoredWrites, wording};
 use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
 use crate::{Group, Lsn, ModelMut, NodeName, Stamp};
 
@@ -114,7 +114,7 @@ fn record_restore_by_hand(model: &mut ModelMut, name: &NodeName) {
         .rfind(|backup| Some(Segment::number_at(backup.contents.start)) == start);
     let backup = backup.map(|backup| backup.name.clone());
 
-    let (tone, text) = messages::describe_restore_by_hand(node, backup.as_ref());
+    let (tone, text) = wording::describe_restore_by_hand(node, backup.as_ref());
     if let Some(restore) = model.restore_mut(name) {
         restore.backup = backup;
     }
@@ -158,7 +158,7 @@ pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
         model.log(
             EntryKind::RoleChanged(name.clone()),
             Tone::Plain,
-            messages::describe_promotion(name, sample.timeline),
+            wording::describe_promotion(name, sample.timeline),
         );
     }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::{Command, WorkloadCommand};
+use crate::cluster::command::Command;
 use crate::cluster::network::links::{LinkEnd, LinkFault};
 use crate::cluster::nodes::topology::Distance;
 use crate::cluster::replication::sync_rule::SyncRule;

@@ -11,7 +11,7 @@ use crate::vocabulary::terms::{CommitLevel, SyncState};
 use crate::{Lsn, NodeName, OpId, Stamp};
 
 mod report;
-mod words;
+mod wording;
 
 pub use report::{EventReport, TraceReport};
 

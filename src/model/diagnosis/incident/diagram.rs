@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::cluster::failover::lineage::RejoinedBy;
 use crate::diagnosis::incident::archive::{self, ArchiveLanes};
 use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
-use crate::diagnosis::incident::{Incident, IncidentLog, Loss};
+use crate::diagnosis::incident::{Incident, IncidentLog, LossPeriod};
 use crate::vocabulary::durations::format_micros;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::vocabulary::time_axis::TimeAxis;
@@ -424,7 +424,7 @@ impl IncidentLog {
     /// Whether `verify` has run since a promotion, and misses no write that the promotion may have lost.
     fn is_verified_without_loss(&self, incident: &Incident, promoted_at: Stamp) -> bool {
         let is_verified = incident.verified_at.is_some_and(|verified| verified >= promoted_at);
-        let may_be_its_loss = |loss: &Loss| {
+        let may_be_its_loss = |loss: &LossPeriod| {
             let is_before_promotion = (incident.run_start..=promoted_at).contains(&loss.period.from);
             is_before_promotion && loss.lost_at.is_none_or(|at| at >= promoted_at)
         };
@@ -432,8 +432,8 @@ impl IncidentLog {
     }
 }
 
-fn loss_labels(loss: &Loss) -> Vec<String> {
-    let Loss { period, server, .. } = loss;
+fn loss_labels(loss: &LossPeriod) -> Vec<String> {
+    let LossPeriod { period, server, .. } = loss;
     let writes = count_with_noun(period.writes, "acknowledged write");
     let are = singular_or_plural(period.writes, "is", "are");
     if loss.is_one_sided {

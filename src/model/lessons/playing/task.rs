@@ -7,7 +7,7 @@ use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::{CheckEvidence, WatchResult};
-use crate::lessons::script::debrief::Observation;
+use crate::lessons::script::debrief::CostSample;
 use crate::lessons::script::{Experiment, FeedbackSource, GoalProgress, MistakeKind, StepProgress};
 use crate::vocabulary::text::count_with_noun;
 
@@ -128,7 +128,7 @@ impl LessonRunner<'_> {
             return;
         }
 
-        let observation = Observation::of(self.lab.first_group());
+        let observation = CostSample::of(self.lab.first_group());
         let script = self.script_mut();
         let is_lab_acting = script.is_testing_repair() || script.showing_solution || !script.is_interactive();
         if is_lab_acting {

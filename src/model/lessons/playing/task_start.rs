@@ -4,7 +4,7 @@ use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::commands::checks::is_streaming;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::debrief::Observation;
+use crate::lessons::script::debrief::CostSample;
 use crate::lessons::script::{Step, StepKind, StepProgress};
 use crate::{Model, Node, NodeName};
 
@@ -32,7 +32,7 @@ impl LessonRunner<'_> {
             }
             self.script_mut().goal.was_missed = true;
 
-            let observation = Observation::of(self.lab.first_group());
+            let observation = CostSample::of(self.lab.first_group());
             self.script_mut().costs.begin_attempt(observation);
         }
 

@@ -31,12 +31,12 @@ pub struct RepairCosts {
     pub lost_writes: u64,
     /// Whether the fault itself had stopped the writes.
     pub began_with_outage: bool,
-    last_observation: Option<Observation>,
+    last_observation: Option<CostSample>,
 }
 
 /// The part of a group's state from which the costs are derived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Observation {
+pub(crate) struct CostSample {
     at: Stamp,
     is_outage: bool,
     servers: BTreeMap<NodeName, ServerRun>,
@@ -49,7 +49,7 @@ struct ServerRun {
     copy: Option<DataCopy>,
 }
 
-impl Observation {
+impl CostSample {
     pub(crate) fn of(model: Model) -> Self {
         let run_of = |node: &Node| {
             let sample = node.sample.as_ref()?;
@@ -77,18 +77,18 @@ impl Observation {
 }
 
 impl RepairCosts {
-    pub(crate) fn begin_attempt(&mut self, now: Observation) {
+    pub(crate) fn begin_attempt(&mut self, now: CostSample) {
         self.began_with_outage = now.is_outage;
         self.last_observation = Some(now);
     }
 
     /// Passes over what has happened since the last observation, because the lab did it.
-    pub(crate) fn skip_to(&mut self, now: Observation) {
+    pub(crate) fn skip_to(&mut self, now: CostSample) {
         self.last_observation = Some(now);
     }
 
     /// Adds what has happened since the last observation.
-    pub(crate) fn count_until(&mut self, now: Observation) {
+    pub(crate) fn count_until(&mut self, now: CostSample) {
         let Some(before) = &mut self.last_observation else {
             return;
         };

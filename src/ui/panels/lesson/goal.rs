@@ -3,7 +3,7 @@
 use replab_model::Model;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 
-use crate::panels::lesson::repair_test;
+use crate::panels::lesson::repair_check;
 use crate::view::View;
 
 /// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
@@ -13,7 +13,7 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
         && matches!(script.progress, StepProgress::Watching { .. })
         && script.goal.is_learners_attempt;
     let is_in_turn = (script.is_learners_turn() || awaits_effect) && has_begun && !script.goal.is_already_reached;
-    if !(script.has_open_task() || is_in_turn) || repair_test::replaces_goal(script) {
+    if !(script.has_open_task() || is_in_turn) || repair_check::replaces_goal(script) {
         return Vec::new();
     }
 

@@ -20,7 +20,7 @@ use replab_model::cluster::replication::wal_extent::WalExtent;
 use replab_model::lessons::script::{HighlightTarget, Script};
 use replab_model::{Lab, Lsn, Model, Node, NodeName, Stamp};
 
-use self::bar::Scale;
+use self::bar::WalScale;
 use self::layout::{Columns, RowAreas};
 use self::origins::Origins;
 use crate::panels::topology::tree::NodeTree;
@@ -75,7 +75,7 @@ impl Row<'_> {
 
 /// What the rows of a group share.
 struct Common {
-    scale: Scale,
+    scale: WalScale,
     /// Where the primary's timeline began, while some server hasn't followed it there.
     fork: Option<Lsn>,
     /// The end of the primary's WAL, while there is such a fork. Its standbys aren't missing anything beyond that.
@@ -89,7 +89,7 @@ impl Common {
             .iter()
             .filter_map(|row| Some((row.extent?, row.is_following(model))));
         Self {
-            scale: Scale::of_wal(model, extents),
+            scale: WalScale::of_wal(model, extents),
             fork,
             primary_end: fork.and(primary_end(model, rows)),
         }

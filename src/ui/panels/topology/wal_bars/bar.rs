@@ -24,12 +24,12 @@ const MIN_GAP_DISTANCE: u64 = 6;
 /// largest lag that it must cover, so that bar keeps shrinking, but never below a fifth of the width. Any earlier
 /// position is off the scale, and is drawn at an eighth of the width.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scale {
+pub(super) struct WalScale {
     end: u64,
     span: u64,
 }
 
-impl Scale {
+impl WalScale {
     pub fn new(end: u64, min_span: u64, largest_lag: u64) -> Self {
         let span = min_span.saturating_add(largest_lag).saturating_add(largest_lag / 4);
         Self { end, span }
@@ -109,7 +109,7 @@ pub(super) struct Emphasis {
 
 impl BarShape {
     /// A bar that is solid up to this position.
-    pub fn up_to(position: u64, scale: &Scale, width: u16, emphasis: Emphasis) -> Self {
+    pub fn up_to(position: u64, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
         let extent = WalExtent {
             end: Lsn(position),
             replayed: Lsn(position),
@@ -118,7 +118,7 @@ impl BarShape {
         Self::of(extent, scale, width, emphasis)
     }
 
-    pub fn of(extent: WalExtent, scale: &Scale, width: u16, emphasis: Emphasis) -> Self {
+    pub fn of(extent: WalExtent, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
         if let Some(fork) = extent.fork
             && (extent.end > fork || emphasis.has_lost_writes)
         {
@@ -189,7 +189,7 @@ pub(super) fn is_part_of_bar(symbol: &str) -> bool {
 }
 
 /// `target` is the column at which the bar would end without lag.
-pub(super) fn render(buf: &mut Buffer, line: Rect, shape: BarShape, scale: &Scale, target: u16, look: &BarLook) {
+pub(super) fn render(buf: &mut Buffer, line: Rect, shape: BarShape, scale: &WalScale, target: u16, look: &BarLook) {
     let (solid, gap) = look.thickness.symbols();
     let mut fill = |from: u16, to: u16, symbol, style| fill_row(buf, line.x + from..line.x + to, line.y, symbol, style);
     fill(0, shape.replayed, solid, look.solid);
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn the_gaps_move_left_as_the_end_advances() {
-        let gaps = |end: u64| Scale::new(end, 64, 0).gap_columns(64).collect::<Vec<_>>();
+        let gaps = |end: u64| WalScale::new(end, 64, 0).gap_columns(64).collect::<Vec<_>>();
         assert_eq!(gaps(END), [63, 55, 47, 39, 31, 23, 15, 7]);
         assert_eq!(gaps(END + 3), [60, 52, 44, 36, 28, 20, 12, 4]);
     }
@@ -235,7 +235,7 @@ mod tests {
         fn more_lag_is_never_a_longer_bar(lag in 0..END / 2, more in 0..END / 2, width in 4u16..200) {
             let length = |lag: u64| {
                 let standby = ending_at(END - lag, None);
-                let scale = Scale::at_rate(0, [(ending_at(END, None), true), (standby, true)].into_iter());
+                let scale = WalScale::at_rate(0, [(ending_at(END, None), true), (standby, true)].into_iter());
                 BarShape::of(standby, &scale, width, Emphasis::default()).received
             };
             prop_assert!(length(lag + more) <= length(lag) && length(lag + more) >= width / 5);
@@ -246,7 +246,7 @@ mod tests {
             let blocking = ending_at(END - 1, None);
             let forked = ending_at(END - other_lag + 1, Some(END - other_lag));
             let extents = [(ending_at(END, None), true), (blocking, true), (forked, false)];
-            let scale = Scale::at_rate(bytes_per_s, extents.into_iter());
+            let scale = WalScale::at_rate(bytes_per_s, extents.into_iter());
 
             let held_back = Emphasis { is_held_back: true, ..Emphasis::default() };
             prop_assert!(BarShape::of(blocking, &scale, width, held_back).received < width);

@@ -17,7 +17,7 @@ use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use replab_model::{Lab, Model, Node, Stamp};
 
-use super::bar::{self, BarLook, BarShape, Emphasis, Scale};
+use super::bar::{self, BarLook, BarShape, Emphasis, WalScale};
 use super::{Row, server};
 use crate::marks;
 use crate::panels::topology::links::link_annotation;
@@ -152,7 +152,7 @@ fn describe(status: &SubscriptionStatus, model: Model, theme: &Theme) -> (Vec<St
 /// What all primaries' bars share.
 pub(super) struct Origins<'a> {
     lab: &'a Lab,
-    scale: Scale,
+    scale: WalScale,
 }
 
 impl<'a> Origins<'a> {
@@ -164,7 +164,7 @@ impl<'a> Origins<'a> {
         let largest_lag_us = followed.filter_map(|status| status.lag_us).max().unwrap_or(0);
         Self {
             lab,
-            scale: Scale::new(position_of(lab.shared.now), MIN_SPAN_US, largest_lag_us),
+            scale: WalScale::new(position_of(lab.shared.now), MIN_SPAN_US, largest_lag_us),
         }
     }
 

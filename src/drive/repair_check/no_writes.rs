@@ -3,7 +3,7 @@
 
 use replab_model::NodeName;
 use replab_model::lessons::script::FailureKind;
-use replab_pg::sql::{DATABASE, WRITER_ROLE, repair_test as sql};
+use replab_pg::sql::{DATABASE, WRITER_ROLE, repair_check as sql};
 
 use super::test_session::TestSession;
 use super::{TestResult, control_of, refusal};

@@ -6,7 +6,7 @@ use replab_model::NodeName;
 use replab_model::cluster::archive::segment::Segment;
 use replab_model::lessons::script::FailureKind;
 use replab_model::vocabulary::text::format_bytes;
-use replab_pg::sql::{NUDGE, archive, repair_test as sql};
+use replab_pg::sql::{NUDGE, archive, repair_check as sql};
 
 use super::{PATIENCE, POLL_INTERVAL, TestResult, control_of, refusal, refusal_with_log};
 use crate::Context;

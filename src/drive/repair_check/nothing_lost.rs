@@ -4,7 +4,7 @@ use replab_model::NodeName;
 use replab_model::cluster::work::ledger::{WRITES_TABLE, count, ids_difference};
 use replab_model::lessons::script::{ExperimentRequest, FailureKind};
 use replab_model::vocabulary::text::count_with_noun;
-use replab_pg::sql::repair_test as sql;
+use replab_pg::sql::repair_check as sql;
 use replab_pg::sql::test_rows::UserTable;
 
 use super::rows_arrive::send_marker;

@@ -7,7 +7,7 @@ use replab_model::NodeName;
 use replab_model::lessons::script::FailureKind;
 use replab_model::vocabulary::text::joined;
 use replab_pg::secret::Secret;
-use replab_pg::sql::{DATABASE, LESSON_ROLE, NUDGE, WRITER_ROLE, repair_test as sql};
+use replab_pg::sql::{DATABASE, LESSON_ROLE, NUDGE, WRITER_ROLE, repair_check as sql};
 use tokio::time::sleep;
 
 use super::test_session::TestSession;

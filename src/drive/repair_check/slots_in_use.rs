@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use replab_model::NodeName;
 use replab_model::lessons::script::FailureKind;
-use replab_pg::sql::repair_test as sql;
+use replab_pg::sql::repair_check as sql;
 
 use super::{POLL_INTERVAL, TestResult, control_of, refusal};
 use crate::Context;

@@ -8,7 +8,7 @@ use replab_pg::control::ServerError;
 use replab_pg::overload;
 use replab_pg::secret::Secret;
 use replab_pg::sql::test_rows::{self, UserTable};
-use replab_pg::sql::{CONTROL_ROLE, LESSON_ROLE, repair_test};
+use replab_pg::sql::{CONTROL_ROLE, LESSON_ROLE, repair_check};
 
 use super::PATIENCE;
 use crate::{Context, Failure, Result};
@@ -58,7 +58,7 @@ impl TestSession {
     /// A session for a database's tables. Wherever a lesson can create anything, it has only the lesson's rights.
     pub async fn for_tables(lab: &Context, node: &NodeName, database: &str) -> Result<Self> {
         let control = lab.control_connection(node)?.with_long_timeout();
-        let role = if control.has_row(&repair_test::is_open_to_lessons(database)).await? {
+        let role = if control.has_row(&repair_check::is_open_to_lessons(database)).await? {
             (LESSON_ROLE, &lab.passwords.lesson)
         } else {
             (CONTROL_ROLE, &lab.passwords.control)

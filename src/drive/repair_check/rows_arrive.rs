@@ -7,7 +7,7 @@ use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::nodes::setup::SampledSubscription;
 use replab_model::lessons::script::FailureKind;
 use replab_pg::polling::Polling;
-use replab_pg::sql::repair_test as sql;
+use replab_pg::sql::repair_check as sql;
 use replab_pg::sql::test_rows::UserTable;
 
 use super::nothing_lost::SavedTable;

@@ -6,7 +6,7 @@ use replab_model::cluster::restore::BackupName;
 use replab_model::cluster::work::ledger::{count, ids_difference};
 use replab_model::lessons::script::{ExperimentRequest, FailureKind};
 use replab_model::vocabulary::text::count_with_noun;
-use replab_pg::sql::repair_test as sql;
+use replab_pg::sql::repair_check as sql;
 use replab_pg::trial_restore;
 
 use super::wal_is_recycled::complete_segment;

@@ -2,9 +2,9 @@
 //!
 //! A goal only shows that the symptom is gone. For example, commits also stop hanging if the learner turns synchronous
 //! replication off. A task's `test` therefore lists *experiments*, which act on the cluster to see whether it works.
-//! This module requests them with `Effect::Experiment`. `drive/repair_test/` has one file per experiment, and reports
+//! This module requests them with `Effect::Experiment`. `drive/repair_check/` has one file per experiment, and reports
 //! each result as `Msg::Tested`, so a replay reaches the same outcome without servers. A lesson can also define
-//! experiments from commands and conditions, which `fault_test` runs.
+//! experiments from commands and conditions, which `fault_experiment` runs.
 //!
 //! # Phases
 //!
