@@ -30,12 +30,12 @@ mod data;
 mod output;
 mod pooler;
 mod program;
-pub mod shop;
+pub(super) mod shop;
 mod trials;
 
-pub use cluster::LabHandle;
-pub use data::read_check;
-pub use output::create_output_file;
+pub(super) use cluster::LabHandle;
+pub(super) use data::read_check;
+pub(super) use output::create_output_file;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A program that has started or changed its schema within this time is still in its migrations.
@@ -46,7 +46,7 @@ const WRITE_MORE: &str = "Make the program write more often, or raise --start.";
 
 /// Why an exam can't continue.
 #[derive(Debug, thiserror::Error)]
-pub enum ExamAbort {
+pub(super) enum ExamAbort {
     /// The program can't be examined, or an option of the exam is wrong.
     #[error("{0}")]
     Usage(String),
@@ -56,7 +56,7 @@ pub enum ExamAbort {
 }
 
 impl ExamAbort {
-    pub fn exit_code(&self) -> u8 {
+    pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => exit::USAGE,
             Self::Lab(_) => exit::ENGINE,
@@ -79,7 +79,7 @@ impl From<SchemaError> for ExamAbort {
     }
 }
 
-pub struct ExamOptions {
+pub(super) struct ExamOptions {
     pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
@@ -93,7 +93,7 @@ pub struct ExamOptions {
 
 /// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that
 /// failures don't cascade.
-pub async fn run_all_trials(
+pub(super) async fn run_all_trials(
     cluster: &LabHandle,
     options: &ExamOptions,
     mut on_result: impl FnMut(TrialReport),

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use replab_scenario::regular_file;
 
 /// Reads a regular file. For any other file type, the error names it.
-pub fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     regular_file::open(path)?.read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Replaces the file in one step with a new one, which has the default permissions.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty())
@@ -29,7 +29,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Renames `a.html` to `a.LABEL-1.html`, or to the next free number. Returns the new path.
-pub fn move_to_backup(path: &Path, label: &str) -> io::Result<PathBuf> {
+pub(super) fn move_to_backup(path: &Path, label: &str) -> io::Result<PathBuf> {
     let extension = path.extension().unwrap_or_default().display();
     let unused_name = (1..1_000)
         .map(|n| path.with_extension(format!("{label}-{n}.{extension}")))
@@ -41,7 +41,7 @@ pub fn move_to_backup(path: &Path, label: &str) -> io::Result<PathBuf> {
 }
 
 /// Treats an error of this kind as success.
-pub fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
+pub(super) fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == kind => Ok(()),
         other => other,
@@ -49,6 +49,6 @@ pub fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Res
 }
 
 /// Removes a file, if it exists.
-pub fn remove_if_exists(path: &Path) -> io::Result<()> {
+pub(super) fn remove_if_exists(path: &Path) -> io::Result<()> {
     ignore_error_kind(io::ErrorKind::NotFound, fs::remove_file(path))
 }

@@ -18,7 +18,7 @@ use tracing_subscriber::{Layer as _, fmt};
 use crate::app::paths;
 
 /// The exit code after a panic, as of any Rust program.
-pub const EXIT_CODE: u8 = 101;
+pub(super) const EXIT_CODE: u8 = 101;
 
 /// What must run before a panic is printed.
 type BeforeReport = Box<dyn Fn() + Send>;
@@ -31,7 +31,7 @@ thread_local! {
 }
 
 /// Installs the panic hook (coloured only on a colour terminal) and the logger.
-pub fn install_panic_hook_and_logger() {
+pub(super) fn install_panic_hook_and_logger() {
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let wants_no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let is_plain = is_dumb || !std::io::stderr().is_terminal() || wants_no_colour;
@@ -61,12 +61,12 @@ pub fn install_panic_hook_and_logger() {
 
 /// Sets what runs before a panic is printed, or removes it. Unlike `std::panic::set_hook`, it may be called during a
 /// panic.
-pub fn set_before_report(run: Option<BeforeReport>) {
+pub(super) fn set_before_report(run: Option<BeforeReport>) {
     *lock_ignoring_poison(&BEFORE_REPORT) = run;
 }
 
 /// Runs work whose panic must not end the program. None if it panicked: the caller must discard what it was changing.
-pub fn contain<T>(work: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn contain<T>(work: impl FnOnce() -> T) -> Option<T> {
     IS_CONTAINED.set(true);
     let result = catch_unwind(AssertUnwindSafe(work));
     IS_CONTAINED.set(false);
@@ -74,7 +74,7 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Option<T> {
 }
 
 /// For tests of the cleanup: a debug build panics here if `REPLAB_PANIC_AT` names this site.
-pub fn inject_if_requested(site: &str) {
+pub(super) fn inject_if_requested(site: &str) {
     debug_assert!(
         std::env::var_os("REPLAB_PANIC_AT").is_none_or(|wanted| wanted != site),
         "injected at {site}"
@@ -82,7 +82,7 @@ pub fn inject_if_requested(site: &str) {
 }
 
 /// Waits for a panic.
-pub async fn wait_for_panic() {
+pub(super) async fn wait_for_panic() {
     PANICKED.cancelled().await;
 }
 

@@ -25,7 +25,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue; once
 /// `end_signal` resolves, for [`DRAIN_TIMEOUT`] at most.
-pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
+pub(super) async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
     let tty = if io::stdout().is_terminal() {
         Tty::open().ok()
     } else {
@@ -63,7 +63,7 @@ fn write_to(mut stream: impl Write + IsTerminal, text: &str) -> io::Result<()> {
 }
 
 /// Prints on standard output. Fails with [`exit::BROKEN_PIPE`] once the pipe is closed, even if `text` is empty.
-pub fn print_or_exit(text: &str) -> Result<()> {
+pub(super) fn print_or_exit(text: &str) -> Result<()> {
     match write_to(io::stdout().lock(), text) {
         Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::BROKEN_PIPE).into()),
         Ok(()) if text.is_empty() && is_stdout_closed() => Err(EarlyExit(exit::BROKEN_PIPE).into()),
@@ -85,22 +85,22 @@ fn is_stdout_closed() -> bool {
 }
 
 /// Prints data on standard output. A closed pipe is not an error.
-pub fn print(text: &str) -> io::Result<()> {
+pub(super) fn print(text: &str) -> io::Result<()> {
     ignore_error_kind(BrokenPipe, write_to(io::stdout().lock(), text))
 }
 
 /// Prints a value as JSON on standard output.
-pub fn print_json(value: &impl Serialize) -> Result<()> {
+pub(super) fn print_json(value: &impl Serialize) -> Result<()> {
     Ok(print(&(serde_json::to_string_pretty(value)? + "\n"))?)
 }
 
 /// Prints a message on standard error with the `replab:` prefix. It may contain untrusted text.
-pub fn print_message(text: &str) -> io::Result<()> {
+pub(super) fn print_message(text: &str) -> io::Result<()> {
     print_error(&format!("replab: {}\n", without_os_error_code(text)))
 }
 
 /// Prints on standard error without a prefix; `text` must include its newlines.
-pub fn print_error(text: &str) -> io::Result<()> {
+pub(super) fn print_error(text: &str) -> io::Result<()> {
     ignore_error_kind(
         BrokenPipe,
         write_to(io::stderr().lock(), &escape_keeping_newlines(text)),
@@ -108,7 +108,7 @@ pub fn print_error(text: &str) -> io::Result<()> {
 }
 
 /// Formats a journal entry as a line.
-pub fn journal_line(entry: &JournalEntry) -> String {
+pub(super) fn journal_line(entry: &JournalEntry) -> String {
     let seconds = entry.at.0 as f64 / 1e6;
     let source = if entry.actor == Actor::Script {
         "     "

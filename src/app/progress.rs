@@ -17,7 +17,7 @@ use crate::app::{files, paths};
 
 mod tracker;
 
-pub use tracker::ProgressTracker;
+pub(super) use tracker::ProgressTracker;
 
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
@@ -28,7 +28,7 @@ const LOCK: &str = ".progress.lock";
 
 /// The most recent completion of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LessonCompletion {
+pub(super) struct LessonCompletion {
     /// The completion time, in RFC 3339.
     pub done: String,
     /// The number of completions.
@@ -47,7 +47,7 @@ pub struct LessonCompletion {
 
 impl LessonCompletion {
     /// The date, and the score if there is one.
-    pub fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let day = self.done.get(..10).unwrap_or(&self.done);
         let score = match self.questions {
             0 => String::new(),
@@ -63,7 +63,7 @@ impl LessonCompletion {
 
 /// The lesson that the learner has worked on most recently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LatestLesson {
+pub(super) struct LatestLesson {
     /// [`CourseLesson::name`].
     pub name: String,
     /// Whether they reached its end, even if they skipped chapters.
@@ -72,7 +72,7 @@ pub struct LatestLesson {
 
 /// The content of the progress file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CourseProgress {
+pub(super) struct CourseProgress {
     replab_progress: u32,
     /// By name.
     pub lessons: BTreeMap<String, LessonCompletion>,
@@ -104,12 +104,12 @@ impl Default for CourseProgress {
 
 impl CourseProgress {
     /// The last completion of a lesson.
-    pub fn of(&self, lesson: &CourseLesson) -> Option<&LessonCompletion> {
+    pub(super) fn of(&self, lesson: &CourseLesson) -> Option<&LessonCompletion> {
         self.lessons.get(replab_scenario::resolve_renamed_lesson(&lesson.name))
     }
 
     /// The unfinished attempts at this lesson.
-    pub fn bookmarks_of(&self, script: &Script, course: &Course) -> Vec<&SavedAttempt> {
+    pub(super) fn bookmarks_of(&self, script: &Script, course: &Course) -> Vec<&SavedAttempt> {
         let own_key = bookmark_key(script, course);
         let mut found = Vec::new();
         for (key, attempts) in &self.bookmarks {
@@ -146,7 +146,7 @@ impl CourseProgress {
     }
 
     /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
-    pub fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
+    pub(super) fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
         let met = self.variants_met.get(key_of(script));
         let variants = script.drill.iter().flat_map(|drill| &drill.variants);
         (1..)
@@ -201,13 +201,13 @@ fn progress_dir_of(script: &Script, course: &Course) -> io::Result<PathBuf> {
 }
 
 /// The content of the file that has this lesson's progress; empty if it can't be read.
-pub fn saved_progress_of(script: &Script, course: &Course) -> CourseProgress {
+pub(super) fn saved_progress_of(script: &Script, course: &Course) -> CourseProgress {
     let (saved, _) = load_or_warn(progress_dir_of(script, course));
     saved
 }
 
 /// The saved progress, and a warning if a file is corrupt or unreadable.
-pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
+pub(super) fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
     let (mut saved, warning) = load_or_warn(progress_dir(course));
     if !course.extends_built_in {
         return (saved, warning);
@@ -232,7 +232,7 @@ fn load_or_warn(dir: io::Result<PathBuf>) -> (CourseProgress, Option<String>) {
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
-pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
+pub(super) fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
     let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((CourseProgress::default(), None)),
@@ -273,7 +273,7 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
 }
 
 /// Records that a lesson was just completed. Returns the warning of [`load_progress_and_warning`].
-pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
+pub(super) fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
     change_progress(dir, |progress| {
         let lesson = progress.lessons.entry(key_of(script).to_owned()).or_default();
         *lesson = LessonCompletion {
@@ -284,7 +284,7 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
 }
 
 /// Records where "Continue the course" picks up. Returns the warning of [`load_progress_and_warning`].
-pub fn record_latest_lesson(course: &Course, latest: LatestLesson) -> io::Result<Option<String>> {
+pub(super) fn record_latest_lesson(course: &Course, latest: LatestLesson) -> io::Result<Option<String>> {
     change_progress(&progress_dir(course)?, |progress| progress.latest = Some(latest))
 }
 
@@ -332,7 +332,7 @@ fn can_be_resumed(script: &Script, course: &Course) -> bool {
 }
 
 /// The unfinished attempt that this play of a lesson can resume.
-pub fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> {
+pub(super) fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> {
     if !can_be_resumed(script, course) {
         return None;
     }

@@ -11,7 +11,7 @@ use crate::app::page;
 use crate::cli::output_file::{self, FileKind};
 
 /// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
-pub fn write_lab_reports(
+pub(super) fn write_lab_reports(
     paths: &[PathBuf],
     report: &Report,
     lab: &Lab,
@@ -35,7 +35,7 @@ pub fn write_lab_reports(
 }
 
 /// Writes each file in its format. A failure doesn't prevent the other files from being written.
-pub fn write_report_files(paths: &[PathBuf], render_report: impl Fn(ReportFormat) -> String) -> Result<()> {
+pub(super) fn write_report_files(paths: &[PathBuf], render_report: impl Fn(ReportFormat) -> String) -> Result<()> {
     let mut first_error = None;
     for path in paths {
         let Some(format) = ReportFormat::from_path(path) else {

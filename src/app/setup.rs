@@ -34,16 +34,16 @@ pub(super) mod tools;
 mod version_gap;
 mod waiting;
 
-pub use image::Pull;
+pub(super) use image::Pull;
 use questions::{DefaultAnswer, confirm};
-pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
-pub use search::find_runtime;
-pub use version_gap::VersionGap;
-pub use waiting::{connect_patiently, describe_with_advice};
+pub(super) use requirements::{Requirements, RuntimeNeeds, validate_settings};
+pub(super) use search::find_runtime;
+pub(super) use version_gap::VersionGap;
+pub(super) use waiting::{connect_patiently, describe_with_advice};
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
-pub struct RuntimeInfo {
+pub(super) struct RuntimeInfo {
     pub lab: String,
     /// "docker" or "process".
     pub kind: &'static str,
@@ -56,7 +56,7 @@ pub struct RuntimeInfo {
 
 /// No runtime was found.
 #[derive(Debug, thiserror::Error)]
-pub struct NoRuntimeError {
+pub(super) struct NoRuntimeError {
     /// What was tried, one line each.
     tried: Vec<String>,
     missing: Missing,
@@ -112,7 +112,7 @@ impl fmt::Display for NoRuntimeError {
 }
 
 /// Lets an error of [`find_runtime`] offer the recording of the lesson with this name, if one ships with replab.
-pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> color_eyre::Report {
+pub(super) fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> color_eyre::Report {
     if let Some(error) = error.downcast_mut::<NoRuntimeError>() {
         let recorded = shipped::SHIPPED.iter().find(|(name, _)| Some(*name) == lesson);
         error.recording = recorded.and_then(|&(name, _)| name.split('-').next());
@@ -121,12 +121,12 @@ pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> c
 }
 
 /// The number of the lesson whose recording this error offers.
-pub fn offered_recording(error: &color_eyre::Report) -> Option<&'static str> {
+pub(super) fn offered_recording(error: &color_eyre::Report) -> Option<&'static str> {
     error.downcast_ref::<NoRuntimeError>()?.recording
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
-pub fn client_programs() -> Option<Programs> {
+pub(super) fn client_programs() -> Option<Programs> {
     Programs::find(None, VersionRequirement::default())
         .ok()
         .or_else(|| fetch::find_downloaded_postgres(&xdg_base_dirs().ok()?, VersionRequirement::default()))
@@ -134,7 +134,7 @@ pub fn client_programs() -> Option<Programs> {
 
 /// The environment variables for a client program. One of PostgreSQL's programs in `dir` gets all that it needs. Any
 /// other program, which may call them, gets only the path of their libraries.
-pub fn client_environment(dir: &Path, is_postgres_program: bool) -> Vec<(&'static str, OsString)> {
+pub(super) fn client_environment(dir: &Path, is_postgres_program: bool) -> Vec<(&'static str, OsString)> {
     let mut variables = if is_postgres_program {
         program_environment(dir)
     } else {

@@ -187,7 +187,7 @@ impl Classroom {
 
 /// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and
 /// sends nothing.
-pub fn default_route_ip() -> IpAddr {
+pub(super) fn default_route_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9))?;

@@ -15,8 +15,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use address::ShortPath;
-pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
+pub(super) use address::ShortPath;
+pub(super) use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::Playback;
@@ -30,7 +30,7 @@ use replab_ui::input::keys::{self, KeyInput};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use shell::{ShellRequest, open_requested_shell};
+pub(super) use shell::{ShellRequest, open_requested_shell};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -41,9 +41,9 @@ use tokio_util::sync::CancellationToken;
 use crate::app::{files, print};
 
 /// The version of the protocol.
-pub const VERSION: u64 = 1;
+pub(super) const VERSION: u64 = 1;
 /// The request for the state of all nodes, in the place of a command.
-pub const STATUS: &str = "status";
+pub(super) const STATUS: &str = "status";
 const EXTENSION: &str = "sock";
 /// Extension of the file next to a socket with the password for client applications.
 const PASSFILE_EXTENSION: &str = "pass";
@@ -59,7 +59,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The first line of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SocketRequest {
+pub(super) struct SocketRequest {
     pub replab_socket: u64,
     /// The client's version of replab.
     pub replab: String,
@@ -69,7 +69,7 @@ pub struct SocketRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RequestBody {
+pub(super) enum RequestBody {
     /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`SocketResponse::Done`] when
     /// it finishes.
     Do(String),
@@ -85,7 +85,7 @@ pub enum RequestBody {
 
 /// The lab's first line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Greeting {
+pub(super) struct Greeting {
     pub replab_socket: u64,
     /// The lab's version of replab.
     pub replab: String,
@@ -106,7 +106,7 @@ pub struct Greeting {
     clippy::large_enum_variant,
     reason = "each is written or read at once, and none is kept"
 )]
-pub enum SocketResponse {
+pub(super) enum SocketResponse {
     /// The request finished, successfully or not.
     Done(Reply),
     /// The request was refused, and why.
@@ -167,7 +167,7 @@ impl From<Result<String, String>> for Reply {
 
 /// What a client's request asks the lab to do.
 #[derive(Clone, Debug)]
-pub enum SocketAction {
+pub(super) enum SocketAction {
     Command(Command),
     /// Moves the lesson forward or back.
     Play(Playback),
@@ -218,13 +218,13 @@ impl FromStr for SocketAction {
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-pub struct PendingRequest {
+pub(super) struct PendingRequest {
     pub action: SocketAction,
     reply: oneshot::Sender<Reply>,
 }
 
 impl PendingRequest {
-    pub fn answer(self, reply: Reply) {
+    pub(super) fn answer(self, reply: Reply) {
         // The client may have gone.
         let _ = self.reply.send(reply);
     }
@@ -242,7 +242,7 @@ struct PendingCommand {
 
 /// The lab's side: accepts requests, and answers when their commands are done. Dropping it removes the socket.
 #[derive(Debug)]
-pub struct CommandSocket {
+pub(super) struct CommandSocket {
     path: PathBuf,
     requests: mpsc::Receiver<PendingRequest>,
     waiting: BTreeMap<u64, PendingCommand>,
@@ -262,7 +262,7 @@ struct SocketService {
 
 impl CommandSocket {
     /// Opens the socket of a lab of this `age`. Must be called inside a tokio runtime.
-    pub fn open(dir: &Path, lab: &str, age: Stamp, description: String) -> io::Result<Self> {
+    pub(super) fn open(dir: &Path, lab: &str, age: Stamp, description: String) -> io::Result<Self> {
         create_private_dir(dir)?;
         let path = dir.join(format!("{lab}.{EXTENSION}"));
         let listener = UnixListener::bind(&ShortPath::to(&path)?.path)?;
@@ -305,7 +305,7 @@ impl CommandSocket {
     }
 
     /// Writes the password file for client applications, readable by this user only. It is removed with the socket.
-    pub fn write_passfile(&self, text: &str) -> io::Result<PathBuf> {
+    pub(super) fn write_passfile(&self, text: &str) -> io::Result<PathBuf> {
         let path = self.path.with_extension(PASSFILE_EXTENSION);
         // Don't truncate an unchanged file: a program may be reading it.
         if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
@@ -318,12 +318,12 @@ impl CommandSocket {
         Ok(path)
     }
 
-    pub async fn next_request(&mut self) -> Option<PendingRequest> {
+    pub(super) async fn next_request(&mut self) -> Option<PendingRequest> {
         self.requests.recv().await
     }
 
     /// Registers a command that the model is about to get. Returns its number.
-    pub fn register_pending_command(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
+    pub(super) fn register_pending_command(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
 
@@ -338,7 +338,7 @@ impl CommandSocket {
     }
 
     /// The model accepted the command as these operations, or refused it.
-    pub fn record_command_admission(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
+    pub(super) fn record_command_admission(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
         let Entry::Occupied(mut waiting) = self.waiting.entry(number) else {
             return;
         };
@@ -349,7 +349,7 @@ impl CommandSocket {
     }
 
     /// Answers the clients whose commands have finished.
-    pub fn reply_to_finished_commands(&mut self, lab: &Lab) {
+    pub(super) fn reply_to_finished_commands(&mut self, lab: &Lab) {
         let is_finished = |waiting: &PendingCommand| match &waiting.ops {
             Some(ops) => ops.iter().all(|id| !lab.shared.ops.contains_key(id)),
             None => false,
@@ -361,7 +361,7 @@ impl CommandSocket {
     }
 
     /// Sends the notes to the clients that follow them, if they have changed.
-    pub fn send_presenter_notes(&self, notes: Option<Notes>) {
+    pub(super) fn send_presenter_notes(&self, notes: Option<Notes>) {
         self.notes.send_if_modified(|sent| {
             let has_changed = *sent != notes;
             *sent = notes;
@@ -453,7 +453,7 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// A value as one line of JSON.
-pub fn json_line(value: &impl Serialize) -> String {
+pub(super) fn json_line(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default() + "\n"
 }
 
@@ -547,7 +547,7 @@ fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {
 
 /// Parses either side's first line, if it has this protocol version. `missing_version_error` is the error for a line
 /// without a version.
-pub fn parse_versioned_line(first_line: &[u8], missing_version_error: &str) -> Result<Value, String> {
+pub(super) fn parse_versioned_line(first_line: &[u8], missing_version_error: &str) -> Result<Value, String> {
     let value: Value = serde_json::from_slice(first_line).map_err(|_| missing_version_error)?;
     match value["replab_socket"].as_u64().ok_or(missing_version_error)? {
         VERSION => Ok(value),

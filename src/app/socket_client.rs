@@ -19,7 +19,7 @@ use crate::app::socket::{self, Greeting, Reply, RequestBody, ShellRequest, Socke
 use crate::cli::UsageError;
 
 /// Names the lab of a client that has no `--lab`. `replab testdb` sets it for its command.
-pub const LAB_VARIABLE: &str = "REPLAB_LAB";
+pub(super) const LAB_VARIABLE: &str = "REPLAB_LAB";
 /// Time for a lab's first line: a running lab responds immediately.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
@@ -27,7 +27,7 @@ const MAX_RECEIVED_BYTES: u64 = 1 << 30;
 
 /// A connection to a running lab.
 #[derive(Debug)]
-pub struct LabConnection {
+pub(super) struct LabConnection {
     pub lab: String,
     description: String,
     started: jiff::Timestamp,
@@ -40,7 +40,7 @@ pub struct LabConnection {
 
 impl LabConnection {
     /// Connects to the named lab, else to the only one; for notes, to the only one that plays a lesson.
-    pub async fn open(lab_id: Option<&str>, body: RequestBody) -> Result<Self> {
+    pub(super) async fn open(lab_id: Option<&str>, body: RequestBody) -> Result<Self> {
         let inherited = std::env::var(LAB_VARIABLE).ok().filter(|lab| !lab.is_empty());
         let lab_id = lab_id.or(inherited.as_deref());
         let running = socket::list_reachable_labs(&paths::sockets_dir()?);
@@ -62,7 +62,7 @@ impl LabConnection {
 
     /// Connects to the notes of the lab that continues this one, which ended at `ended`. That is the next lab of the
     /// same replab, or after its exit the only lab that has started since. Others in this account may be students' labs.
-    pub async fn open_next_notes(&self, ended: jiff::Timestamp) -> Result<Self> {
+    pub(super) async fn open_next_notes(&self, ended: jiff::Timestamp) -> Result<Self> {
         let is_replab_running = self.process.is_some_and(|pid| test_kill_process(pid).is_ok());
         let mut candidates = Vec::new();
         for (lab, path) in socket::list_reachable_labs(&paths::sockets_dir()?) {
@@ -135,7 +135,7 @@ impl LabConnection {
     }
 
     /// The next notes; `Some(None)` while no lesson is playing, and None when the lab has ended.
-    pub async fn next_presenter_notes(&mut self) -> Option<Option<Notes>> {
+    pub(super) async fn next_presenter_notes(&mut self) -> Option<Option<Notes>> {
         loop {
             if let SocketResponse::Notes(notes) = self.next_response().await? {
                 return Some(notes);
@@ -144,14 +144,14 @@ impl LabConnection {
     }
 
     /// The lab's age in microseconds.
-    pub fn lab_age_us(&self) -> u64 {
+    pub(super) fn lab_age_us(&self) -> u64 {
         u64::try_from(jiff::Timestamp::now().duration_since(self.started).as_micros()).unwrap_or(0)
     }
 }
 
 /// A shell that a running lab has started. Dropping it hangs up.
 #[derive(Debug)]
-pub struct ShellConnection {
+pub(super) struct ShellConnection {
     pub connection: LabConnection,
     /// The lines to show before its output.
     pub banner: Vec<String>,
@@ -160,7 +160,7 @@ pub struct ShellConnection {
 
 impl ShellConnection {
     /// Its next output; [`ShellOutput::Lost`] when the lab has ended.
-    pub async fn next_output(&mut self) -> ShellOutput {
+    pub(super) async fn next_output(&mut self) -> ShellOutput {
         // A shell's output has no limit.
         self.connection.lines.get_mut().get_mut().set_limit(MAX_RECEIVED_BYTES);
         match self.connection.next_response().await {
@@ -171,7 +171,7 @@ impl ShellConnection {
 }
 
 /// Asks a lab for a shell. A refusal is a [`UsageError`].
-pub async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<ShellConnection> {
+pub(super) async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<ShellConnection> {
     let mut connection = LabConnection::open(lab, RequestBody::Shell(request)).await?;
     let (banner, mut out) = match (connection.next_response().await, connection.out.take()) {
         (Some(SocketResponse::Done(Reply { error: Some(why), .. }) | SocketResponse::Refused(why)), _) => {
@@ -249,7 +249,7 @@ fn parse_greeting(first_line: &str) -> Result<Greeting, String> {
 }
 
 /// Controls a lab's lesson, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
-pub async fn send_request_ignoring_reply(lab: &str, body: RequestBody) {
+pub(super) async fn send_request_ignoring_reply(lab: &str, body: RequestBody) {
     if let Ok(mut connection) = LabConnection::open(Some(lab), body).await {
         let _ = connection.next_response().await;
     }
@@ -258,12 +258,15 @@ pub async fn send_request_ignoring_reply(lab: &str, body: RequestBody) {
 /// The lab ended before it answered a command.
 #[derive(Debug, thiserror::Error)]
 #[error("lab {lab} ended before it answered")]
-pub struct LabEnded {
+pub(super) struct LabEnded {
     pub lab: String,
 }
 
 /// Sends a command to a lab and returns its answer. A refusal is a [`UsageError`].
-pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: String) -> Result<Result<Reply, LabEnded>> {
+pub(super) async fn send_command_unless_lab_ends(
+    lab: Option<&str>,
+    command_text: String,
+) -> Result<Result<Reply, LabEnded>> {
     let mut connection = LabConnection::open(lab, RequestBody::Do(command_text)).await?;
     match connection.next_response().await {
         Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
@@ -273,7 +276,7 @@ pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: Strin
 }
 
 /// Like [`send_command_unless_lab_ends`], but a lab that ends first is a [`UsageError`] too.
-pub async fn send_command(lab: Option<&str>, command_text: String) -> Result<Reply> {
+pub(super) async fn send_command(lab: Option<&str>, command_text: String) -> Result<Reply> {
     match send_command_unless_lab_ends(lab, command_text).await? {
         Ok(reply) => Ok(reply),
         Err(ended) => bail!(UsageError(ended.to_string())),

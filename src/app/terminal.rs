@@ -58,7 +58,7 @@ const QUIET_FRAME_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_BACK_US: u64 = 5_000_000;
 
 /// Shows the start menu until something is chosen; None if the user quits.
-pub async fn choose_from_start_menu(
+pub(super) async fn choose_from_start_menu(
     common: &GlobalOptions,
     mut menu: StartMenu,
     shutdown: &mut ShutdownSignal,
@@ -115,7 +115,7 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
 }
 
 /// Shows a lab until the user leaves it. The `notice` stays until the first key.
-pub async fn show_lab_until_quit(
+pub(super) async fn show_lab_until_quit(
     common: &GlobalOptions,
     mode: &RunMode,
     session: &mut LabSession,
@@ -388,7 +388,7 @@ impl LiveScreen<'_> {
 }
 
 /// Shows a recording, whose last state is `end`, until the user quits.
-pub async fn show_recording(
+pub(super) async fn show_recording(
     common: &GlobalOptions,
     source: &impl RecordingSource,
     index: &RecordingIndex,

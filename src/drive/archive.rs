@@ -1,6 +1,6 @@
 //! The WAL archive: the lab's settings for it, its faults, and a standby's `restore_command`.
 
-pub mod store;
+pub(crate) mod store;
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const ARCHIVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const LATE_RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 const LATE_RELOAD_TIMEOUT: Duration = Duration::from_mins(10);
 
-pub async fn run_archive_action(op: &Operation, action: &ArchiveAction) -> ActionResult {
+pub(crate) async fn run_archive_action(op: &Operation, action: &ArchiveAction) -> ActionResult {
     op.lab.use_store();
     match action {
         ArchiveAction::Configure(mode, nodes) => {

@@ -1,7 +1,7 @@
 //! `compare`: benchmarks alternatives in turn on the lab's servers, using a temporary table. Each result is shown
 //! immediately.
 
-pub mod cleanup;
+pub(crate) mod cleanup;
 mod load;
 mod reads;
 mod regions;
@@ -123,7 +123,7 @@ impl ComparisonRun<'_> {
 }
 
 /// Measures all cases of one subject.
-pub async fn run_comparison(op: &Operation, subject: ComparisonSubject, bench: &BenchTarget) -> ActionResult {
+pub(crate) async fn run_comparison(op: &Operation, subject: ComparisonSubject, bench: &BenchTarget) -> ActionResult {
     let lab = &op.lab;
     let mut comparing = ComparisonRun {
         op,

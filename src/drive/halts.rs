@@ -14,24 +14,24 @@ use crate::node::STOP_TIMEOUT;
 use crate::{Failure, Operation, Result};
 
 /// For each node, the last request to kill or stop it, and when that was made.
-pub type Halts = Mutex<BTreeMap<NodeName, (PowerAction, Instant)>>;
+pub(crate) type Halts = Mutex<BTreeMap<NodeName, (PowerAction, Instant)>>;
 
 impl Operation {
     /// Records that the node is meant to stay down, if `power` kills or stops it.
-    pub fn record_halt(&self, power: PowerAction, node: &NodeName) {
+    pub(crate) fn record_halt(&self, power: PowerAction, node: &NodeName) {
         if matches!(power, PowerAction::Kill | PowerAction::Stop) {
             lock_ignoring_poison(&self.lab.cluster.halts).insert(node.clone(), (power, Instant::now()));
         }
     }
 
     /// How the node was halted after this action began, if it was.
-    pub fn later_halt(&self, node: &NodeName) -> Option<PowerAction> {
+    pub(crate) fn later_halt(&self, node: &NodeName) -> Option<PowerAction> {
         let (power, at) = *lock_ignoring_poison(&self.lab.cluster.halts).get(node)?;
         (at > self.started_at).then_some(power)
     }
 
     /// Fails if the node was killed or stopped after this action began.
-    pub fn require_no_later_halt(&self, node: &NodeName) -> Result<()> {
+    pub(crate) fn require_no_later_halt(&self, node: &NodeName) -> Result<()> {
         let Some(power) = self.later_halt(node) else {
             return Ok(());
         };
@@ -46,7 +46,7 @@ impl Operation {
     }
 
     /// Starts a node's server, without waiting for it. Fails if the node was killed or stopped after this action began.
-    pub async fn launch(&self, node: &NodeName) -> Result<()> {
+    pub(crate) async fn launch(&self, node: &NodeName) -> Result<()> {
         let runtime = &self.lab.runtime;
         self.require_no_later_halt(node)?;
         runtime.start(node).await?;

@@ -1,10 +1,10 @@
 //! Failover and switchover. The model makes the decisions; the steps here are ordered to avoid data loss and minimise
 //! downtime.
 
-pub mod archiver;
-pub mod poll_standbys;
-pub mod probes;
-pub mod promotion;
+pub(crate) mod archiver;
+pub(crate) mod poll_standbys;
+pub(crate) mod probes;
+pub(crate) mod promotion;
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ type StandbyRoute<'a> = (&'a NodeName, Result<Upstream>);
 type Repointed = (NodeName, Result<standby::Changes>);
 
 /// Promotes the elected standby, and makes the others follow it.
-pub async fn promote_and_repoint_standbys(
+pub(crate) async fn promote_and_repoint_standbys(
     op: &Operation,
     node: &NodeName,
     rule: Option<&SyncRule>,
@@ -55,7 +55,7 @@ pub async fn promote_and_repoint_standbys(
 
 /// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one
 /// follow, without a rewind.
-pub async fn switch_over(
+pub(crate) async fn switch_over(
     op: &Operation,
     old: &NodeName,
     node: &NodeName,
@@ -115,7 +115,7 @@ pub async fn switch_over(
 }
 
 /// Fails if the primary wouldn't start again after a switchover has stopped it.
-pub async fn require_valid_files(lab: &Context, primary: &NodeName) -> Result<()> {
+pub(crate) async fn require_valid_files(lab: &Context, primary: &NodeName) -> Result<()> {
     match lab.control_connection(primary)?.config_errors().await?.first() {
         Some(error) => Err(Failure::Other(format!(
             "{primary} wouldn't start again as a standby, because of {error}. Correct that first; {primary} was not \

@@ -1,7 +1,7 @@
 //! Lab lifecycle: startup from the template, reset, verification and shutdown.
 
-pub mod consoles;
-pub mod keep_running;
+pub(crate) mod consoles;
+pub(crate) mod keep_running;
 mod startup;
 
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ const SLOT_SYNC_SETTINGS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"]
 /// How long a standby may take to replay what a new cluster was filled with.
 const REPLAY_TIMEOUT: Duration = Duration::from_mins(2);
 
-pub async fn bring_up_cluster(op: &Operation, topology: &Topology) -> ActionResult {
+pub(crate) async fn bring_up_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     op.lab.cluster.is_starting.store(true, Ordering::Relaxed);
     let done = start_cluster(op, topology).await;
     op.lab.cluster.is_starting.store(false, Ordering::Relaxed);
@@ -212,7 +212,7 @@ pub async fn wait_for_standbys_to_replay(lab: &Context, primary: &NodeName) -> R
     Ok(())
 }
 
-pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult {
+pub(crate) async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     // This waits for a running experiment, which would otherwise go on with the new nodes.
     drop(lab.baseline.lock().await);
@@ -243,7 +243,7 @@ pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult 
 }
 
 /// Reads the rows of every node, for the verdict.
-pub async fn read_rows_for_verification(op: &Operation, nodes: &[NodeName]) -> ActionResult {
+pub(crate) async fn read_rows_for_verification(op: &Operation, nodes: &[NodeName]) -> ActionResult {
     op.steps.record_note(
         "every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row",
     );

@@ -1,9 +1,9 @@
 //! The links between nodes: one relay for each pair of ends, or none where containers can't reach this
 //! host. The faults of all links are kept here, so that a new relay has those of its pair from the start.
 
-pub mod clients;
-pub mod endpoints;
-pub mod firewall_check;
+pub(crate) mod clients;
+pub(crate) mod endpoints;
+pub(crate) mod firewall_check;
 mod relay;
 mod shell_commands;
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use endpoints::Endpoints;
 use futures_util::future::join_all;
-pub use relay::{Link, LinkEnds, NetworkConditions};
+pub(crate) use relay::{Link, LinkEnds, NetworkConditions};
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
 use replab_model::cluster::nodes::sample::Observation;
@@ -30,7 +30,7 @@ const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// All links of a lab.
 #[derive(Debug, Default)]
-pub struct Network {
+pub(crate) struct Network {
     /// One per standby and upstream, and one per node whose link to the clients is slow or has a fault.
     links: Mutex<BTreeMap<LinkEnds, Arc<Link>>>,
     /// The links whose addresses shells were given. They stay when a standby is repointed.
@@ -64,17 +64,17 @@ fn replication_link_ends(standby: &NodeName, upstream: &NodeName) -> LinkEnds {
 }
 
 /// The ends of the clients' link to a node.
-pub fn client_link_ends(node: &NodeName) -> LinkEnds {
+pub(crate) fn client_link_ends(node: &NodeName) -> LinkEnds {
     (LinkEnd::Client, node.clone().into())
 }
 
 /// The relay through which a standby reaches this upstream, if it has one.
-pub fn find_link_between(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
+pub(crate) fn find_link_between(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
     lab.links().get(&replication_link_ends(standby, upstream)).cloned()
 }
 
 /// How `standby` connects to `upstream`, which may run already.
-pub async fn open_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
+pub(crate) async fn open_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     let from = prepare_link_to_upstream(lab, standby, upstream).await?;
     if lab.no_relay_reason().is_none() && lab.runtime.relay_dial_target(upstream).await.is_ok() {
         point_relays_at_node(lab, upstream).await?;
@@ -86,7 +86,7 @@ pub async fn open_link_to_upstream(lab: &Context, standby: &NodeName, upstream: 
 }
 
 /// How a shell on `node` connects to `other`, which may be down and be started by hand later.
-pub async fn open_link_for_shell(lab: &Context, node: &NodeName, other: &NodeName) -> Result<Upstream> {
+pub(crate) async fn open_link_for_shell(lab: &Context, node: &NodeName, other: &NodeName) -> Result<Upstream> {
     lock_ignoring_poison(&lab.network.of_shells).insert(replication_link_ends(node, other));
     let to = prepare_link_to_upstream(lab, node, other).await?;
     let Some(link) = find_link_between(lab, node, other) else {
@@ -104,7 +104,11 @@ pub async fn open_link_for_shell(lab: &Context, node: &NodeName, other: &NodeNam
 
 /// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets
 /// nothing through before [`point_relays_at_node`], and may not be reachable yet, so the standby has to retry.
-pub async fn prepare_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
+pub(crate) async fn prepare_link_to_upstream(
+    lab: &Context,
+    standby: &NodeName,
+    upstream: &NodeName,
+) -> Result<Upstream> {
     if lab.no_relay_reason().is_none() {
         match lab.runtime.relay_site_and_host().await {
             Ok((site, host)) => {
@@ -135,7 +139,7 @@ fn ensure_relay_port(lab: &Context, pair: LinkEnds, site: RelaySite) -> Result<u
 /// Checks whether a running standby tries to connect to its relay and never arrives there, which means that it can't
 /// reach this host. If so, this returns true, and from now on relays run in a container on the nodes' network. Where
 /// that fails, links are direct, beginning with this standby's. `probe` is a connection to the standby.
-pub async fn move_relays_if_firewalled(
+pub(crate) async fn move_relays_if_firewalled(
     lab: &Context,
     probe: &Control,
     standby: &NodeName,
@@ -185,7 +189,7 @@ pub async fn move_relays_if_firewalled(
 
 /// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can
 /// interfere.
-pub fn connection_count(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+pub(crate) fn connection_count(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     lab.runtime.firewall_allow_command()?;
     let (from, to) = replication_link_ends(standby, upstream);
     let has_fault = lab.network_conditions().faults.has_fault(&from, &to);
@@ -199,7 +203,7 @@ pub fn connection_count(lab: &Context, standby: &NodeName, upstream: &NodeName) 
 
 /// The error for a standby that doesn't reach its relay. None if it has connected since [`connection_count`] returned
 /// `earlier_connection_count`.
-pub fn firewall_failure(
+pub(crate) fn firewall_failure(
     lab: &Context,
     standby: &NodeName,
     upstream: &NodeName,
@@ -222,7 +226,7 @@ fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> Stri
 }
 
 /// Gives the relays the address of a node that was started.
-pub async fn point_relays_at_node(lab: &Context, upstream: &NodeName) -> Result<()> {
+pub(crate) async fn point_relays_at_node(lab: &Context, upstream: &NodeName) -> Result<()> {
     let has_links = lab.links().keys().any(|(_, to)| to.node() == Some(upstream));
     if !has_links && !lab.has_endpoints_to(upstream) {
         return Ok(());
@@ -277,7 +281,7 @@ async fn current_address(lab: &Context, node: &NodeName) -> Option<DialTarget> {
 
 /// Closes the relayed connections of a server that has ended. Data that it had sent, and that relays still hold, is
 /// lost.
-pub fn on_node_stopped(lab: &Context, node: &NodeName) {
+pub(crate) fn on_node_stopped(lab: &Context, node: &NodeName) {
     close_connections_of(lab, node, &BTreeSet::new());
 }
 
@@ -291,7 +295,7 @@ fn close_connections_of(lab: &Context, node: &NodeName, spared: &BTreeSet<LinkEn
 }
 
 /// Notifies the relays that a started node now responds.
-pub fn on_node_ready(lab: &Context, upstream: &NodeName) {
+pub(crate) fn on_node_ready(lab: &Context, upstream: &NodeName) {
     for_each_link_to(lab, upstream, |link| link.relay.notify_upstream_ready());
 }
 
@@ -305,7 +309,7 @@ fn for_each_link_to(lab: &Context, upstream: &NodeName, apply: impl Fn(&Link)) {
 }
 
 /// Replaces the active faults; does nothing if a later action has already set others.
-pub async fn set_faults(op: &Operation, faults: &Links) -> ActionResult {
+pub(crate) async fn set_faults(op: &Operation, faults: &Links) -> ActionResult {
     {
         let mut conditions = op.lab.network_conditions();
         if conditions.set_by.is_some_and(|last| last > op.id) {
@@ -340,7 +344,7 @@ pub async fn set_faults(op: &Operation, faults: &Links) -> ActionResult {
 
 /// Returns when every relay has applied its latest faults (relays in a container do that a moment later), and the
 /// clients have theirs.
-pub async fn wait_until_applied(op: &Operation) -> ActionResult {
+pub(crate) async fn wait_until_applied(op: &Operation) -> ActionResult {
     let links: Vec<Arc<Link>> = op.lab.links().values().cloned().collect();
     join_all(links.iter().map(|link| link.relay.wait_for_faults_applied())).await;
     clients::update_client_relays(op).await?;
@@ -348,7 +352,7 @@ pub async fn wait_until_applied(op: &Operation) -> ActionResult {
 }
 
 /// Temporarily blocks all traffic between two nodes, or restores their configured faults.
-pub async fn set_traffic_blocked(lab: &Context, [a, b]: &[NodeName; 2], blocked: bool) {
+pub(crate) async fn set_traffic_blocked(lab: &Context, [a, b]: &[NodeName; 2], blocked: bool) {
     let cut = |direction| DirectionFaults { cut: true, ..direction };
     let links = [
         restore_configured_faults(lab, a, b),
@@ -368,7 +372,7 @@ pub async fn set_traffic_blocked(lab: &Context, [a, b]: &[NodeName; 2], blocked:
 
 /// Simulates power loss on the upstream: connections close, in-flight data is lost and new connections are refused.
 /// `severed = false` reverts it.
-pub fn set_link_severed(lab: &Context, standby: &NodeName, upstream: &NodeName, severed: bool) {
+pub(crate) fn set_link_severed(lab: &Context, standby: &NodeName, upstream: &NodeName, severed: bool) {
     let Some(link) = restore_configured_faults(lab, standby, upstream) else {
         return;
     };
@@ -393,12 +397,12 @@ fn restore_configured_faults(lab: &Context, standby: &NodeName, upstream: &NodeN
 }
 
 /// How many bytes have passed between a standby and its upstream; None without a relay.
-pub fn bytes_transferred(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+pub(crate) fn bytes_transferred(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     let reading = find_link_between(lab, standby, upstream)?.relay.stats();
     Some(reading.up.bytes + reading.down.bytes)
 }
 
-pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
+pub(crate) fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
     let describe_direction = |a: &LinkEnd, b: &LinkEnd| {
         let kinds: Vec<String> = faults
             .direction_faults(a, b)
@@ -441,7 +445,7 @@ pub fn spawn_traffic_reporter(lab: &Arc<Context>) {
 }
 
 /// Removes all relays and faults, for a reset.
-pub fn remove_all_links(lab: &Context) {
+pub(crate) fn remove_all_links(lab: &Context) {
     lab.network_conditions().faults = Links::default();
     *lab.no_relay_reason() = None;
     lab.trace_generation.advance();
@@ -450,7 +454,7 @@ pub fn remove_all_links(lab: &Context) {
 }
 
 /// Removes the relays and faults of a node that is gone.
-pub fn remove_links_of_node(lab: &Context, node: &NodeName) {
+pub(crate) fn remove_links_of_node(lab: &Context, node: &NodeName) {
     let mut conditions = lab.network_conditions();
     conditions.faults.remove_faults_of_node(node);
     conditions.regions.forget(node);
@@ -460,7 +464,7 @@ pub fn remove_links_of_node(lab: &Context, node: &NodeName) {
 
 /// Removes a standby's relay to an upstream. If a shell was given its address, the relay stays, and only its
 /// connections are closed.
-pub fn remove_link(lab: &Context, standby: &NodeName, upstream: &NodeName) {
+pub(crate) fn remove_link(lab: &Context, standby: &NodeName, upstream: &NodeName) {
     let ends = replication_link_ends(standby, upstream);
     if !lock_ignoring_poison(&lab.network.of_shells).contains(&ends) {
         lab.links().remove(&ends);

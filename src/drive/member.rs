@@ -1,8 +1,8 @@
 //! Cluster membership: repointing a standby, adding one from a base backup, adding a fresh server, and removal.
 
-pub mod rejoin;
+pub(crate) mod rejoin;
 mod slots;
-pub mod standby;
+pub(crate) mod standby;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,7 +51,7 @@ async fn reaches_timeline_of(lab: &Context, standby: &NodeName, upstream: &NodeN
     Ok(())
 }
 
-pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {
+pub(crate) async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     match repoint(op, standby, upstream).await {
         Ok(true) => Ok(OpOutput::Plain),
         Ok(false) => Ok(OpOutput::NotStreaming),
@@ -63,7 +63,7 @@ pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &Node
     }
 }
 
-pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
+pub(crate) async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
     let mut failures = Vec::new();
     let mut waiting = Vec::new();
     for standby in standbys {
@@ -81,7 +81,7 @@ pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstrea
     ))
 }
 
-pub async fn add_standby(op: &Operation, name: &NodeName, upstream: &NodeName) -> ActionResult {
+pub(crate) async fn add_standby(op: &Operation, name: &NodeName, upstream: &NodeName) -> ActionResult {
     op.lab.control_connection(upstream)?;
     lock_ignoring_poison(&op.lab.cluster.own_slots).insert(name.to_string());
     op.lab.network_conditions().regions.place_with_upstream(name, upstream);
@@ -137,7 +137,7 @@ async fn create_standby(op: &Operation, name: &NodeName, upstream: &NodeName) ->
     Ok(control.alter_system(standby::RETRY_INTERVAL, None).await?)
 }
 
-pub async fn add_initdb_node(op: &Operation, name: &NodeName) -> ActionResult {
+pub(crate) async fn add_initdb_node(op: &Operation, name: &NodeName) -> ActionResult {
     if let Err(failure) = create_initdb_node(op, name).await {
         clean_up_failed_add(&op.lab, name, None).await;
         return Err(failure);
@@ -174,7 +174,7 @@ async fn create_initdb_node(op: &Operation, name: &NodeName) -> Result<()> {
 }
 
 /// Creates a node without data. It is sampled from now on, so the lab sees the server that the user starts there.
-pub async fn add_empty_node(op: &Operation, name: &NodeName) -> ActionResult {
+pub(crate) async fn add_empty_node(op: &Operation, name: &NodeName) -> ActionResult {
     let lab = &op.lab;
     op.steps.record_note(format!("{name}: an empty data directory"));
     lab.runtime
@@ -187,7 +187,7 @@ pub async fn add_empty_node(op: &Operation, name: &NodeName) -> ActionResult {
 
 /// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until
 /// [`link::point_relays_at_node`].
-pub async fn launch_without_waiting(
+pub(crate) async fn launch_without_waiting(
     lab: &Context,
     node: &NodeName,
     upstream: Option<&NodeName>,
@@ -227,7 +227,7 @@ async fn launch_and_wait_until_ready(lab: &Context, node: &NodeName, upstream: O
     Ok(control)
 }
 
-pub fn spawn_sampler(lab: &Context, node: &NodeName) {
+pub(crate) fn spawn_sampler(lab: &Context, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
         let sampling = replab_observe::Sampling {
             addresses: lab.cluster.addresses.clone(),
@@ -242,13 +242,13 @@ pub fn spawn_sampler(lab: &Context, node: &NodeName) {
     }
 }
 
-pub async fn clean_up_failed_add(lab: &Context, name: &NodeName, upstream: Option<&NodeName>) {
+pub(crate) async fn clean_up_failed_add(lab: &Context, name: &NodeName, upstream: Option<&NodeName>) {
     if let Err(why) = remove_node(lab, name, upstream).await {
         tracing::warn!(%name, %why, "could not clean up after a failed add");
     }
 }
 
-pub async fn run_remove_action(op: &Operation, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
+pub(crate) async fn run_remove_action(op: &Operation, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
     op.steps
         .record_container_command(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {

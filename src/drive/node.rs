@@ -20,7 +20,7 @@ use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
 /// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash
 /// (docs/reference/facts.md, "Stop, freeze, kill").
-pub const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often the lab checks that a starting server still runs: asking the engine costs a little.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
 /// Crash recovery of a lab's small server takes a second or two.
@@ -33,7 +33,7 @@ const NEXT_ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Kills, stops, starts, freezes or thaws all processes of a node.
-pub async fn apply_power_action(op: &Operation, power: PowerAction, node: &NodeName) -> ActionResult {
+pub(crate) async fn apply_power_action(op: &Operation, power: PowerAction, node: &NodeName) -> ActionResult {
     let lab = &op.lab;
     if matches!(power, PowerAction::Kill | PowerAction::Freeze) {
         take_final_sample(lab, node).await;
@@ -109,16 +109,16 @@ async fn is_left_without_stream(lab: &Context, node: &NodeName) -> bool {
 
 /// Samples a node before a fault: its position is needed later, when it can't answer any more. A node that doesn't
 /// answer now has nothing new to report.
-pub async fn take_final_sample(lab: &Context, node: &NodeName) {
+pub(crate) async fn take_final_sample(lab: &Context, node: &NodeName) {
     timeout(FINAL_SAMPLE_TIMEOUT, lab.sample_node(node)).await.ok();
 }
 
-pub async fn stop(op: &Operation, node: &NodeName) -> Result<()> {
+pub(crate) async fn stop(op: &Operation, node: &NodeName) -> Result<()> {
     op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
     stop_server(&op.lab, node).await
 }
 
-pub async fn stop_server(lab: &Context, node: &NodeName) -> Result<()> {
+pub(crate) async fn stop_server(lab: &Context, node: &NodeName) -> Result<()> {
     lab.show_node_activity(node, "stopping").await;
     let done = lab.runtime.stop(node, STOP_TIMEOUT).await;
     lab.show_node_activity(node, "").await;
@@ -127,7 +127,7 @@ pub async fn stop_server(lab: &Context, node: &NodeName) -> Result<()> {
     Ok(())
 }
 
-pub async fn start(op: &Operation, node: &NodeName) -> Result<()> {
+pub(crate) async fn start(op: &Operation, node: &NodeName) -> Result<()> {
     op.require_no_later_halt(node)?;
     op.steps.record_container_command(node, "start", "pg_ctl start");
     op.lab.show_node_activity(node, "starting").await;
@@ -163,7 +163,7 @@ async fn startup_exit_failure(node: &NodeName) -> Failure {
 }
 
 /// Waits until the server answers; an error as soon as it has ended, or its log shows that it never will.
-pub async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control) -> Result<()> {
+pub(crate) async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control) -> Result<()> {
     tokio::select! {
         ready = control.wait_until_ready(START_TIMEOUT) => Ok(ready?),
         failure = wait_for_exit(lab, node) => Err(failure),
@@ -184,7 +184,7 @@ async fn wait_for_lasting_stream_error(lab: &Context, node: &NodeName) {
 }
 
 /// Returns when a server that is being started has ended.
-pub async fn wait_for_exit(lab: &Context, node: &NodeName) -> Failure {
+pub(crate) async fn wait_for_exit(lab: &Context, node: &NodeName) -> Failure {
     loop {
         sleep(LIVENESS_INTERVAL).await;
         if !lab.runtime.is_up(node).await.unwrap_or(true) {
@@ -193,7 +193,12 @@ pub async fn wait_for_exit(lab: &Context, node: &NodeName) -> Failure {
     }
 }
 
-pub async fn alter_setting_on_nodes(op: &Operation, nodes: &[NodeName], name: &str, value: &str) -> ActionResult {
+pub(crate) async fn alter_setting_on_nodes(
+    op: &Operation,
+    nodes: &[NodeName],
+    name: &str,
+    value: &str,
+) -> ActionResult {
     let is_reset = value.eq_ignore_ascii_case("default");
     let value = if is_reset { None } else { Some(value) };
 
@@ -231,7 +236,11 @@ pub async fn alter_setting_on_nodes(op: &Operation, nodes: &[NodeName], name: &s
 }
 
 /// Raises settings that need a restart, in the file that ALTER SYSTEM writes: the server may be down because of them.
-pub async fn raise_restart_settings(op: &Operation, node: &NodeName, settings: &[(String, u64)]) -> ActionResult {
+pub(crate) async fn raise_restart_settings(
+    op: &Operation,
+    node: &NodeName,
+    settings: &[(String, u64)],
+) -> ActionResult {
     let runtime = &op.lab.runtime;
     if runtime.is_up(node).await? {
         stop(op, node).await?;
@@ -253,7 +262,7 @@ pub async fn raise_restart_settings(op: &Operation, node: &NodeName, settings: &
 
 /// Appends a line to one of a server's files: the last line of a setting wins. `{to NODE}` in it stands for a
 /// connection string that leads to that node.
-pub async fn append_config_line(op: &Operation, node: &NodeName, file: &str, line: &str) -> ActionResult {
+pub(crate) async fn append_config_line(op: &Operation, node: &NodeName, file: &str, line: &str) -> ActionResult {
     let lab = &op.lab;
     let path = NodePath::Data(file.to_owned());
     let before = lab.runtime.read(node, &path).await?.unwrap_or_default();
@@ -285,13 +294,13 @@ pub async fn append_config_line(op: &Operation, node: &NodeName, file: &str, lin
 }
 
 /// What a server's configuration files set, apart from defaults.
-pub async fn read_config_file_settings(op: &Operation, node: &NodeName) -> ActionResult {
+pub(crate) async fn read_config_file_settings(op: &Operation, node: &NodeName) -> ActionResult {
     op.steps.record_sql(node, SHOW_FILES);
     let control = op.lab.control_connection(node)?.with_long_timeout();
     Ok(OpOutput::Files(control.list_files().await?))
 }
 
-pub async fn set_wal_replay_paused(op: &Operation, node: &NodeName, pause: bool) -> ActionResult {
+pub(crate) async fn set_wal_replay_paused(op: &Operation, node: &NodeName, pause: bool) -> ActionResult {
     let statement = if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME };
     let control = op.lab.control_connection(node)?;
     op.steps.record_sql(node, statement);

@@ -51,18 +51,18 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Context, Failure, Result};
 
-pub mod actions;
+pub(crate) mod actions;
 mod api;
 mod etcd;
 mod http;
 mod network;
 mod observe;
-pub mod takeover;
+pub(crate) mod takeover;
 mod watchdog;
 
 /// The Patronis and the etcd of a running cluster.
 #[derive(Debug)]
-pub struct Patroni {
+pub(crate) struct Patroni {
     etcd: etcd::Etcd,
     members: BTreeMap<NodeName, Member>,
     pub network: network::ServiceRelays,
@@ -120,7 +120,7 @@ impl Patroni {
     }
 
     /// The variables that a shell on this node gets besides the usual ones.
-    pub async fn shell_variables(&self, lab: &Context, node: &NodeName) -> Result<Vec<(String, String)>> {
+    pub(crate) async fn shell_variables(&self, lab: &Context, node: &NodeName) -> Result<Vec<(String, String)>> {
         let programs = lab.runtime.services()?.shell_programs_dir();
         let path = std::env::var("PATH").unwrap_or_default();
         let etcd_addresses = self.network.etcd_addresses(node);

@@ -8,17 +8,17 @@ use replab_pg::polling::Polling;
 
 use crate::{Failure, Result};
 
-pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
-pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
 /// A sample shows a reload within this.
-pub const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// For how long the lab tries to find out what became of a change that timed out.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Makes a change that is safe to repeat. One that times out may still take effect, or only in part, so it is repeated
 /// until the server confirms or refuses it. If neither happens, the error says that its effect is unknown.
-pub async fn change_until_confirmed<F>(change: impl Fn() -> F) -> Result<()>
+pub(crate) async fn change_until_confirmed<F>(change: impl Fn() -> F) -> Result<()>
 where
     F: Future<Output = Result<(), ControlError>>,
 {
@@ -43,7 +43,7 @@ where
 }
 
 /// Polls until `accept` holds or `limit` expires; returns the last result.
-pub async fn poll_until_accepted<T, E, F>(
+pub(crate) async fn poll_until_accepted<T, E, F>(
     limit: Duration,
     interval: Duration,
     query: impl Fn() -> F,
@@ -62,7 +62,7 @@ where
 }
 
 /// Polls until the result is true; false on timeout.
-pub async fn poll_until_true<E, F>(limit: Duration, interval: Duration, query: impl Fn() -> F) -> Result<bool, E>
+pub(crate) async fn poll_until_true<E, F>(limit: Duration, interval: Duration, query: impl Fn() -> F) -> Result<bool, E>
 where
     F: Future<Output = Result<bool, E>>,
 {
@@ -70,7 +70,11 @@ where
 }
 
 /// The first sample that satisfies `accept`. Errors are ignored until `limit` expires.
-pub async fn sample_until(control: &Control, limit: Duration, accept: impl Fn(&Sample) -> bool) -> Result<Sample> {
+pub(crate) async fn sample_until(
+    control: &Control,
+    limit: Duration,
+    accept: impl Fn(&Sample) -> bool,
+) -> Result<Sample> {
     let polling = Polling::new(limit, SAMPLE_INTERVAL);
     loop {
         match control.sample().await {

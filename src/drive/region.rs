@@ -5,7 +5,7 @@ use replab_model::cluster::network::regions::Regions;
 use crate::{ActionResult, Operation, link};
 
 /// Sets the distances between nodes and clients; faults stay.
-pub async fn set_distances(op: &Operation, regions: &Regions) -> ActionResult {
+pub(crate) async fn set_distances(op: &Operation, regions: &Regions) -> ActionResult {
     {
         let mut conditions = op.lab.network_conditions();
         conditions.regions = regions.clone();

@@ -28,7 +28,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// server a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
-pub async fn execute(op: &Operation, action: &RestoreAction) -> ActionResult {
+pub(crate) async fn execute(op: &Operation, action: &RestoreAction) -> ActionResult {
     let started = Instant::now();
     let output = match action {
         RestoreAction::Backup { name, source, space } => {

@@ -11,7 +11,7 @@ use replab_pg::sql;
 use crate::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, change_until_confirmed, poll_until_true, sample_until};
 use crate::{ActionResult, Failure, Operation};
 
-pub const SETTING: &str = "synchronous_standby_names";
+pub(crate) const SETTING: &str = "synchronous_standby_names";
 /// On a busy disk a checkpoint delays a new rule for seconds.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -20,7 +20,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// With `wake_waiting_commits` it also makes a small local write (the nudge), so that standbys reply: commits that wait
 /// under the old rule are rechecked only at the next reply (docs/reference/facts.md, "Lag and detection"). The nudge is part of
 /// the heartbeat, and is left out while that is off.
-pub async fn apply_sync_rule(
+pub(crate) async fn apply_sync_rule(
     op: &Operation,
     node: &NodeName,
     rule: &SyncRule,
@@ -56,12 +56,12 @@ pub async fn apply_sync_rule(
 }
 
 /// Waits until the new rule takes effect; false on timeout.
-pub async fn wait_until_effective(control: &Control, limit: Duration) -> Result<bool, ControlError> {
+pub(crate) async fn wait_until_effective(control: &Control, limit: Duration) -> Result<bool, ControlError> {
     let control = control.with_long_timeout();
     poll_until_true(limit, SAMPLE_INTERVAL, || control.has_row(sql::CHECKPOINTER_RESPONSIVE)).await
 }
 
-pub async fn cancel_waiting_commits(op: &Operation, node: &NodeName, terminate: bool) -> ActionResult {
+pub(crate) async fn cancel_waiting_commits(op: &Operation, node: &NodeName, terminate: bool) -> ActionResult {
     let text = sql::cancel_sync_waits(terminate);
     op.steps.record_sql(node, &text);
     let count = op.lab.control_connection(node)?.query_value(&text).await?;

@@ -8,7 +8,7 @@ use replab_model::OpId;
 use tokio::sync::{RwLock, watch};
 
 #[derive(Debug, Default)]
-pub struct RunningActions {
+pub(crate) struct RunningActions {
     /// Operations are numbered in order. A failover consists of several actions with the same number, so even one that
     /// starts after the reset is known to be outdated.
     latest_reset: watch::Sender<Option<OpId>>,
@@ -18,7 +18,7 @@ pub struct RunningActions {
 
 impl RunningActions {
     /// Runs an action of operation `id`. Returns None if a later reset has cancelled it.
-    pub async fn run<T>(&self, id: OpId, action: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn run<T>(&self, id: OpId, action: impl Future<Output = T>) -> Option<T> {
         let _running = self.running.read().await;
         let mut latest_reset = self.latest_reset.subscribe();
         tokio::select! {
@@ -29,7 +29,7 @@ impl RunningActions {
     }
 
     /// Cancels the actions that are older than this reset, and waits until they have ended.
-    pub async fn cancel_before(&self, reset: OpId) {
+    pub(crate) async fn cancel_before(&self, reset: OpId) {
         self.latest_reset.send_replace(Some(reset));
         drop(self.running.write().await);
     }

@@ -20,12 +20,12 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_mins(2);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a statement is tried again while it doesn't get its locks.
-pub const LOCK_PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const LOCK_PATIENCE: Duration = Duration::from_secs(20);
 /// Clients that have queued up behind an attempt continue during this pause.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A session on one server. Dropping it rolls its transaction back.
-pub struct Session {
+pub(crate) struct Session {
     pub node: NodeName,
     /// None after a statement that didn't end.
     console: Option<Console>,
@@ -36,7 +36,7 @@ pub struct Session {
 
 impl Session {
     /// Logs in as the lab's superuser, or with a lesson's privileges.
-    pub async fn open(lab: &Context, node: &NodeName, as_lesson: bool) -> Result<Self> {
+    pub(crate) async fn open(lab: &Context, node: &NodeName, as_lesson: bool) -> Result<Self> {
         let control = lab.control_connection(node)?;
         let login = timeout(
             SILENCE_TIMEOUT,
@@ -60,19 +60,19 @@ impl Session {
 
     /// Runs statements, and returns the rows of the last one that has any. An error names the node, and ends with the
     /// SQLSTATE if there is one.
-    pub async fn query(&mut self, text: &str) -> Result<TextRows> {
+    pub(crate) async fn query(&mut self, text: &str) -> Result<TextRows> {
         let answer = self.try_query(text).await?;
         answer.map_err(|error| self.describe_error(&error))
     }
 
     /// The first column of [`Self::query`], without NULLs.
-    pub async fn column(&mut self, text: &str) -> Result<Vec<String>> {
+    pub(crate) async fn column(&mut self, text: &str) -> Result<Vec<String>> {
         let rows = self.query(text).await?;
         Ok(rows.into_iter().filter_map(|row| row.into_iter().next()?).collect())
     }
 
     /// Like [`Self::query`], for callers that expect the server's error.
-    pub async fn try_query(&mut self, text: &str) -> Result<Result<TextRows, ServerError>> {
+    pub(crate) async fn try_query(&mut self, text: &str) -> Result<Result<TextRows, ServerError>> {
         let node = self.node.clone();
         let mut console = self
             .console
@@ -116,7 +116,7 @@ impl Session {
         }
     }
 
-    pub fn describe_error(&self, error: &ServerError) -> Failure {
+    pub(crate) fn describe_error(&self, error: &ServerError) -> Failure {
         let message = format!("{}: {} (SQLSTATE {})", self.node, error.message, error.code);
         if waits::LOCK_ERRORS.contains(&error.code.as_str()) {
             Failure::Lock(message)
@@ -163,25 +163,27 @@ fn is_timeout(error: &ServerError) -> bool {
 }
 
 /// Runs statements in a new session of the lab's superuser.
-pub async fn run_apart(lab: &Context, node: &NodeName, text: &str) -> Result<TextRows> {
+pub(crate) async fn run_apart(lab: &Context, node: &NodeName, text: &str) -> Result<TextRows> {
     Session::open(lab, node, false).await?.query(text).await
 }
 
 /// A session on each of these nodes, which has run `setup`.
-pub async fn open_all(lab: &Context, nodes: &[NodeName], as_lesson: bool, setup: &str) -> Result<Vec<Session>> {
+pub(crate) async fn open_all(lab: &Context, nodes: &[NodeName], as_lesson: bool, setup: &str) -> Result<Vec<Session>> {
     let mut sessions = all_or_first_error(nodes.iter().map(|node| Session::open(lab, node, as_lesson))).await?;
     query_all(&mut sessions, setup).await?;
     Ok(sessions)
 }
 
 /// Runs the same statements in all sessions at once.
-pub async fn query_all(sessions: &mut [Session], text: &str) -> Result<Vec<TextRows>> {
+pub(crate) async fn query_all(sessions: &mut [Session], text: &str) -> Result<Vec<TextRows>> {
     all_or_first_error(sessions.iter_mut().map(|session| session.query(text))).await
 }
 
 /// Runs all work at once, and returns all results or the first error. Unlike `try_join_all`, it lets all work end: a
 /// session is of no use after an interrupted statement.
-pub fn all_or_first_error<T, F: Future<Output = Result<T>>>(work: impl IntoIterator<Item = F>) -> AllResults<T, F> {
+pub(crate) fn all_or_first_error<T, F: Future<Output = Result<T>>>(
+    work: impl IntoIterator<Item = F>,
+) -> AllResults<T, F> {
     join_all(work).map(|results| results.into_iter().collect())
 }
 
@@ -190,7 +192,7 @@ type AllResults<T, F> = Map<JoinAll<F>, fn(Vec<Result<T>>) -> Result<Vec<T>>>;
 
 /// Pauses before the next attempt if this one failed for want of a lock. Returns any other failure, and this one after
 /// `deadline`.
-pub async fn pause_if_locked(failure: Failure, deadline: Instant) -> Result<()> {
+pub(crate) async fn pause_if_locked(failure: Failure, deadline: Instant) -> Result<()> {
     if !matches!(failure, Failure::Lock(_)) {
         return Err(failure);
     }

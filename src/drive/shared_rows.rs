@@ -1,10 +1,10 @@
 //! Rows shared between groups: provokes conflicts, compares two copies, and reconciles them.
 
-pub mod diff;
-pub mod hold;
-pub mod markers;
+pub(crate) mod diff;
+pub(crate) mod hold;
+pub(crate) mod markers;
 mod resolve;
-pub mod tables;
+pub(crate) mod tables;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,7 +85,11 @@ fn peer_servers_of<'a>(lab: &Context, pair: &'a ReplicationPair) -> Result<PeerS
 }
 
 /// Makes both sides write the same row while neither receives the other's changes.
-pub async fn provoke_conflict(op: &Operation, kind: ConflictKind, pair: &ReplicationPair) -> Result<ConflictOutcome> {
+pub(crate) async fn provoke_conflict(
+    op: &Operation,
+    kind: ConflictKind,
+    pair: &ReplicationPair,
+) -> Result<ConflictOutcome> {
     let lab = &op.lab;
     let sides = peer_servers_of(&op.lab, pair)?;
     let [a, b] = &pair.nodes;
@@ -179,7 +183,7 @@ async fn write_in_turn(op: &Operation, sides: &PeerServers<'_>, statements: Vec<
 
 /// Provokes every conflict under every conflict policy; diverged copies are repaired in between. At the end it restores
 /// `original_policy`.
-pub async fn rehearse_all_conflicts(
+pub(crate) async fn rehearse_all_conflicts(
     op: &Operation,
     pair: &ReplicationPair,
     nodes: &[NodeName],
@@ -215,7 +219,7 @@ async fn provoke_under_each_policy(op: &Operation, pair: &ReplicationPair, nodes
 }
 
 /// Both sides change the same rows for a while, in opposite order, so that conflicts happen now and then.
-pub async fn write_contending_updates(op: &Operation, pair: &ReplicationPair) -> Result<ContentionResult> {
+pub(crate) async fn write_contending_updates(op: &Operation, pair: &ReplicationPair) -> Result<ContentionResult> {
     let sides = peer_servers_of(&op.lab, pair)?;
     let [a, b] = &sides;
     let first = next_unused_row_key(&sides).await?;
@@ -288,7 +292,7 @@ async fn report_conflict_counters(lab: &Context, pair: &ReplicationPair, counter
 }
 
 /// Compares the two copies once everything has arrived, or can't arrive.
-pub async fn diff_items(op: &Operation, pair: &ReplicationPair) -> ActionResult {
+pub(crate) async fn diff_items(op: &Operation, pair: &ReplicationPair) -> ActionResult {
     let sides = peer_servers_of(&op.lab, pair)?;
     let before = read_conflict_counters(&sides).await?;
     for side in &sides {
@@ -397,7 +401,7 @@ async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) ->
 }
 
 /// Gives both sides the items of the side with the index `keep`, even if these rows have stopped replication.
-pub async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: usize) -> ActionResult {
+pub(crate) async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: usize) -> ActionResult {
     let lab = &op.lab;
     let sides = peer_servers_of(&op.lab, pair)?;
     let mut copies = compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?;
@@ -423,7 +427,12 @@ pub async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: usize) 
 }
 
 /// Gives both sides the rows that the side with the index `keep` has in the selected tables, and compares them again.
-pub async fn resolve_tables(op: &Operation, pair: &ReplicationPair, keep: usize, selection: &str) -> ActionResult {
+pub(crate) async fn resolve_tables(
+    op: &Operation,
+    pair: &ReplicationPair,
+    keep: usize,
+    selection: &str,
+) -> ActionResult {
     let repair = Repair {
         op,
         pair,

@@ -1,6 +1,6 @@
 //! Shells on nodes: their links to the other nodes, their passwords, their banner, and the command `shell`.
 
-pub mod activity;
+pub(crate) mod activity;
 
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ fn argv_of_line(line: &str) -> Vec<String> {
 }
 
 /// The command `shell`: runs one line of `sh` to its end. Fails unless its exit code is 0.
-pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> ActionResult {
+pub(crate) async fn run_script(op: &Operation, node: &NodeName, script: &str) -> ActionResult {
     op.steps.push(ExactStep::Program {
         node: node.clone(),
         argv: argv_of_line(script),

@@ -19,10 +19,10 @@ pub(crate) const RETRY_TIME: Duration = Duration::from_secs(6);
 
 /// The last error of each node's WAL receiver that won't pass by itself, and when it was read.
 #[derive(Debug, Default)]
-pub struct StreamErrors(Mutex<BTreeMap<NodeName, (&'static KnownError, Instant)>>);
+pub(crate) struct StreamErrors(Mutex<BTreeMap<NodeName, (&'static KnownError, Instant)>>);
 
 impl StreamErrors {
-    pub fn follow_log(&self, node: &NodeName, lines: &[LogLine]) {
+    pub(crate) fn follow_log(&self, node: &NodeName, lines: &[LogLine]) {
         let mut errors = LoggedErrors::default();
         errors.follow_log(Stamp::default(), lines);
         let known = errors.last(Activity::Streaming).and_then(LoggedError::known);

@@ -1,7 +1,7 @@
 //! Creates and drops subscriptions between groups: first slots, then subscriptions, then waits for streaming.
 
-pub mod ddl;
-pub mod failover;
+pub(crate) mod ddl;
+pub(crate) mod failover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -24,7 +24,7 @@ use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
 /// What the lab keeps of the subscriptions between groups.
 #[derive(Debug, Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     placed: Mutex<Vec<ResolvedSubscription>>,
     /// Subscribers that moved to a new primary without a slot for them, until that is reported.
     moved_without_slot: Mutex<Vec<GroupName>>,
@@ -36,17 +36,17 @@ pub struct Subscriptions {
 
 impl Subscriptions {
     /// Forgets what a failover or a rejoin had yet to do when a reset cancelled it.
-    pub fn forget_pending_changes(&self) {
+    pub(crate) fn forget_pending_changes(&self) {
         lock_ignoring_poison(&self.moved_without_slot).clear();
         lock_ignoring_poison(&self.missed_switchover).clear();
         lock_ignoring_poison(&self.held_slot_sync).clear();
     }
 
-    pub fn all(&self) -> Vec<ResolvedSubscription> {
+    pub(crate) fn all(&self) -> Vec<ResolvedSubscription> {
         lock_ignoring_poison(&self.placed).clone()
     }
 
-    pub fn published_by(&self, publisher: &NodeName) -> Vec<ResolvedSubscription> {
+    pub(crate) fn published_by(&self, publisher: &NodeName) -> Vec<ResolvedSubscription> {
         self.all()
             .into_iter()
             .filter(|subscription| subscription.publisher == *publisher)
@@ -55,7 +55,7 @@ impl Subscriptions {
 }
 
 /// Creates all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
-pub async fn create_all(op: &Operation, topology: &Topology) -> Result<()> {
+pub(crate) async fn create_all(op: &Operation, topology: &Topology) -> Result<()> {
     let locate = |plan: &Subscription| {
         let publisher = topology.primary_of(&plan.from)?.clone();
         let subscriber = topology.primary_of(&plan.to)?.clone();
@@ -78,7 +78,7 @@ pub async fn create_all(op: &Operation, topology: &Topology) -> Result<()> {
 }
 
 /// Creates subscriptions between running groups.
-pub async fn subscribe_running_groups(
+pub(crate) async fn subscribe_running_groups(
     op: &Operation,
     subscriptions: &[ResolvedSubscription],
     policy: ConflictPolicy,
@@ -215,7 +215,7 @@ async fn wait_for_streaming(lab: &Context, subscription: &ResolvedSubscription) 
 }
 
 /// Drops subscriptions. An unresponsive server blocks nothing: leftovers are reported and can be dropped later.
-pub async fn drop_subscriptions(op: &Operation, subscriptions: &[ResolvedSubscription]) -> ActionResult {
+pub(crate) async fn drop_subscriptions(op: &Operation, subscriptions: &[ResolvedSubscription]) -> ActionResult {
     let mut missed = Vec::new();
     for subscription in subscriptions {
         let name = subscription.plan.name();
@@ -285,7 +285,7 @@ async fn drop_subscription_if_exists(lab: &Context, subscriber: &NodeName, name:
 
 /// Sets the conflict policy on all of these servers; if one of them refuses it, none gets it. Reports what their
 /// publications leave out of the table that the policy applies to.
-pub async fn set_conflict_policy(op: &Operation, nodes: &[NodeName], policy: ConflictPolicy) -> ActionResult {
+pub(crate) async fn set_conflict_policy(op: &Operation, nodes: &[NodeName], policy: ConflictPolicy) -> ActionResult {
     let text = shared_rows::set_conflict_policy(policy);
     let deadline = Instant::now() + LOCK_PATIENCE;
     let mut sessions = session::open_all(&op.lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?;
@@ -321,7 +321,7 @@ pub async fn set_conflict_policy(op: &Operation, nodes: &[NodeName], policy: Con
 }
 
 /// Makes a subscription skip a transaction that it can't apply.
-pub async fn skip_failing_transaction(
+pub(crate) async fn skip_failing_transaction(
     op: &Operation,
     subscription_name: &str,
     node: &NodeName,
@@ -345,7 +345,11 @@ pub async fn skip_failing_transaction(
 }
 
 /// Sets whether subscriptions are disabled when a change can't be applied, or try again.
-pub async fn set_disable_on_error(op: &Operation, subscriptions: &[ResolvedSubscription], on: bool) -> ActionResult {
+pub(crate) async fn set_disable_on_error(
+    op: &Operation,
+    subscriptions: &[ResolvedSubscription],
+    on: bool,
+) -> ActionResult {
     for ResolvedSubscription { plan, subscriber, .. } in subscriptions {
         op.run_apart_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on))
             .await?;

@@ -35,17 +35,17 @@ const RULE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Counts traces and resets. The task of a trace ends when the count changes.
 #[derive(Debug, Default)]
-pub struct TraceGeneration(AtomicU64);
+pub(crate) struct TraceGeneration(AtomicU64);
 
 impl TraceGeneration {
     /// Ends the current trace, and returns the new count.
-    pub fn advance(&self) -> u64 {
+    pub(crate) fn advance(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed) + 1
     }
 }
 
 /// Commits one transaction and reports its trace, first through the operation and then until nothing more can happen.
-pub async fn trace_commit(op: &Operation, plan: &TracePlan) -> ActionResult {
+pub(crate) async fn trace_commit(op: &Operation, plan: &TracePlan) -> ActionResult {
     let lab = &op.lab;
     let primary = &plan.primary;
     let (client, entrance, clock) = start_client_relays(lab, plan).await?;

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The clients of all groups.
 #[derive(Debug, Default)]
-pub struct Clients {
+pub(crate) struct Clients {
     /// Empty while the lab is reset.
     running: Mutex<Vec<GroupClients>>,
     /// By group. Locked while their routing changes.
@@ -42,7 +42,7 @@ struct GroupClients {
 
 /// What a group's clients do, and the server that they write to.
 #[derive(Debug, Default)]
-pub struct ClientConfig {
+pub(crate) struct ClientConfig {
     group: usize,
     writes: WriterPlan,
     pub target: Option<(NodeName, SocketAddr)>,

@@ -29,7 +29,7 @@ pub(super) struct LessonEdition {
 
 impl LessonEdition {
     /// Loads a lesson by number, name or path. It needs no consent, because nothing of it is run.
-    pub fn load(name: &str) -> Result<Self, LoadError> {
+    pub(crate) fn load(name: &str) -> Result<Self, LoadError> {
         let load = |edition| replab_scenario::load_with(name, edition, Consent::Given);
         let scenario = load(Edition::default())?;
         let mut edition = Self {
@@ -52,7 +52,7 @@ impl LessonEdition {
     }
 
     /// A built-in lesson of this release or an earlier one; None if the text isn't valid.
-    pub fn built_in(name: &str, text: &str) -> Option<Self> {
+    pub(crate) fn built_in(name: &str, text: &str) -> Option<Self> {
         let parse = |edition| replab_scenario::parse_with(name, text, edition, Consent::Withheld).ok();
         let scenario = parse(Edition::default())?;
         Some(Self {
@@ -65,30 +65,30 @@ impl LessonEdition {
     }
 
     /// Its file name, without `.toml`.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.scenario.script.file_stem()
     }
 
     /// Its path as the teacher has named it, or its name if it is built in.
-    pub fn file_name(&self) -> &str {
+    pub(crate) fn file_name(&self) -> &str {
         &self.scenario.script.name
     }
 
-    pub fn title(&self) -> &str {
+    pub(crate) fn title(&self) -> &str {
         &self.scenario.script.title
     }
 
-    pub fn is_student_copy(&self) -> bool {
+    pub(crate) fn is_student_copy(&self) -> bool {
         self.scenario.script.is_student_copy
     }
 
     /// Whether it comes with replab, and not from a teacher's file.
-    pub fn is_built_in(&self) -> bool {
+    pub(crate) fn is_built_in(&self) -> bool {
         SHIPPED.iter().any(|(name, _)| *name == self.scenario.script.name)
     }
 
     /// Whether it is an edition of the built-in lesson with this name.
-    pub fn is_edition_of(&self, name: &str) -> bool {
+    pub(crate) fn is_edition_of(&self, name: &str) -> bool {
         self.name() == name || self.based_on == Some(name)
     }
 
@@ -102,13 +102,13 @@ impl LessonEdition {
     }
 
     /// Its scripts for all variants and all versions of PostgreSQL.
-    pub fn scripts(&self) -> impl Iterator<Item = &Script> {
+    pub(crate) fn scripts(&self) -> impl Iterator<Item = &Script> {
         let scenarios = once(&self.scenario).chain(&self.variants);
         scenarios.flat_map(|scenario| once(&scenario.script).chain(scenario.by_version.values()))
     }
 
     /// How much of its wording the other lesson has.
-    pub fn shared_words_percent(&self, other: &Script) -> usize {
+    pub(crate) fn shared_words_percent(&self, other: &Script) -> usize {
         let other = texts_of(other);
         let percentages = self
             .scripts()
@@ -117,7 +117,7 @@ impl LessonEdition {
     }
 
     /// Its script for the student's version of PostgreSQL, and for the variant that they drew.
-    pub fn script_for(&self, played: &ReplayedHandIn) -> &Script {
+    pub(crate) fn script_for(&self, played: &ReplayedHandIn) -> &Script {
         // The teacher may have renamed the variant since, so its fault counts for more than its name.
         let likeness = |ours: &&Script| {
             let theirs = &played.script;
@@ -138,21 +138,21 @@ impl LessonEdition {
     }
 
     /// Whether the hand-in was played with this lesson's cluster and writer.
-    pub fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
+    pub(crate) fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
         self.scenario.topology == played.topology && self.scenario.writer == played.writer
     }
 
     /// Whether the hand-in was played with this lesson's cluster and steps.
-    pub fn matches_exactly(&self, played: &ReplayedHandIn) -> bool {
+    pub(crate) fn matches_exactly(&self, played: &ReplayedHandIn) -> bool {
         self.has_cluster_of(played) && first_changed_step(self.script_for(played), &played.script).is_none()
     }
 
-    pub fn has_points_of(&self, played: &ReplayedHandIn) -> bool {
+    pub(crate) fn has_points_of(&self, played: &ReplayedHandIn) -> bool {
         points_of(self.script_for(played)).eq(points_of(&played.script))
     }
 
     /// The tasks that the hand-in has unchanged.
-    pub fn pair_goals(&self, played: &ReplayedHandIn) -> Vec<Pair> {
+    pub(crate) fn pair_goals(&self, played: &ReplayedHandIn) -> Vec<Pair> {
         if self.has_cluster_of(played) {
             Outline::of(self.script_for(played)).pair_goals(&played.outline)
         } else {
@@ -160,13 +160,13 @@ impl LessonEdition {
         }
     }
 
-    pub fn count_shared_questions(&self, played: &ReplayedHandIn) -> usize {
+    pub(crate) fn count_shared_questions(&self, played: &ReplayedHandIn) -> usize {
         let pairs = Outline::of(self.script_for(played)).pair_questions(&played.outline);
         pairs.iter().filter(|pair| !pair.is_doubtful).count()
     }
 
     /// Whether the hand-in has all its questions and tasks, and nothing that could make them easier.
-    pub fn has_work_of(&self, played: &ReplayedHandIn) -> bool {
+    pub(crate) fn has_work_of(&self, played: &ReplayedHandIn) -> bool {
         let script = self.script_for(played);
         let outline = Outline::of(script);
         let mut pairs = outline.pair_questions(&played.outline);

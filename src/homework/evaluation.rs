@@ -38,7 +38,7 @@ pub(super) struct EditionSummary {
 }
 
 impl EditionSummary {
-    pub fn of(edition: &LessonEdition) -> Self {
+    pub(crate) fn of(edition: &LessonEdition) -> Self {
         Self {
             max_points: max_points_of(&edition.scenario.script),
             fingerprint: edition.fingerprint.clone(),
@@ -52,7 +52,7 @@ fn max_points_of(script: &Script) -> u32 {
 }
 
 impl Choice<'_> {
-    pub fn evaluate(&self, played: &ReplayedHandIn) -> Evaluation {
+    pub(crate) fn evaluate(&self, played: &ReplayedHandIn) -> Evaluation {
         let main = self.main.script_for(played);
         let mut script = self.corrected(self.edition.script_for(played), main);
         let outline = Outline::of(&script);

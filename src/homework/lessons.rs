@@ -42,12 +42,12 @@ pub(super) struct Choice<'a> {
 
 impl Choice<'_> {
     /// Whether the hand-in is graded by one of the teacher's files, but not by the main one.
-    pub fn is_teachers_other_edition(&self) -> bool {
+    pub(crate) fn is_teachers_other_edition(&self) -> bool {
         !self.edition.is_built_in() && !std::ptr::eq(self.edition, self.main)
     }
 
     /// The heading of the lesson's column.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.lesson.map_or(self.main.name(), |lesson| &lesson.name)
     }
 }
@@ -184,12 +184,12 @@ impl Lesson {
         }
     }
 
-    pub fn main(&self) -> &LessonEdition {
+    pub(crate) fn main(&self) -> &LessonEdition {
         &self.editions[0]
     }
 
     /// The teacher's files, the main one first.
-    pub fn file_names(&self) -> Vec<&str> {
+    pub(crate) fn file_names(&self) -> Vec<&str> {
         let mut names = Vec::new();
         for name in self.editions.iter().map(LessonEdition::file_name) {
             if !names.contains(&name) {
@@ -200,7 +200,7 @@ impl Lesson {
     }
 
     /// Whether it has any file besides the main one and students' copies of that.
-    pub fn has_several_editions(&self) -> bool {
+    pub(crate) fn has_several_editions(&self) -> bool {
         let main = self.main();
         self.editions.iter().any(|edition| {
             let is_copy = edition.is_student_copy() || edition.scenario.script.steps == main.scenario.script.steps;

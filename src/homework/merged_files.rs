@@ -19,7 +19,7 @@ pub(super) struct Regrade {
 }
 
 impl Regrade {
-    pub fn between(as_played: &LearnerReport, corrected: &LearnerReport, kept_questions: Vec<String>) -> Self {
+    pub(crate) fn between(as_played: &LearnerReport, corrected: &LearnerReport, kept_questions: Vec<String>) -> Self {
         let pairs = as_played.questions.iter().zip(&corrected.questions);
         let changed = pairs.filter(|(before, after)| before.right != after.right);
         Self {

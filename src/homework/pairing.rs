@@ -53,7 +53,7 @@ pub(super) struct Pair {
 impl Pair {
     /// Whether both the question's text and its answer differ, so that it probably asks something else. Another
     /// article doesn't make another text.
-    pub fn asks_something_else(&self, ours: &Script, theirs: &Script) -> bool {
+    pub(crate) fn asks_something_else(&self, ours: &Script, theirs: &Script) -> bool {
         let questions = ours
             .question_at_step(self.ours)
             .zip(theirs.question_at_step(self.theirs));
@@ -65,12 +65,12 @@ impl Pair {
     }
 
     /// Our number for their choice.
-    pub fn our_choice(&self, theirs: usize) -> Option<usize> {
+    pub(crate) fn our_choice(&self, theirs: usize) -> Option<usize> {
         *self.choices.get(theirs)?
     }
 
     /// Their result, with our number for the choice.
-    pub fn translate(&self, record: StepRecord) -> StepRecord {
+    pub(crate) fn translate(&self, record: StepRecord) -> StepRecord {
         StepRecord {
             first_answer: record.first_answer.and_then(|choice| self.our_choice(choice)),
             ..record
@@ -96,7 +96,7 @@ pub(super) fn task_of_goal(script: &Script, goal: usize) -> usize {
 }
 
 impl Outline {
-    pub fn of(script: &Script) -> Self {
+    pub(crate) fn of(script: &Script) -> Self {
         let mut outline = Self::default();
         let mut actions_before = 0;
         for (at, step) in shared_steps(script) {
@@ -122,7 +122,7 @@ impl Outline {
     }
 
     /// The outline as a progress file has it, with all its goals unidentified.
-    pub fn for_storage(script: &Script) -> Self {
+    pub(crate) fn for_storage(script: &Script) -> Self {
         let mut outline = Self::of(script);
         for goal in &mut outline.goals {
             goal.task = None;
@@ -131,7 +131,7 @@ impl Outline {
     }
 
     /// Completes those goals of a stored outline that this lesson has too, and updates any digests from 02284adf.
-    pub fn identify_goals(&mut self, script: &Script) {
+    pub(crate) fn identify_goals(&mut self, script: &Script) {
         let known = Self::of(script)
             .goals
             .into_iter()
@@ -144,19 +144,19 @@ impl Outline {
         }
     }
 
-    pub fn has_unidentified_goal(&self) -> bool {
+    pub(crate) fn has_unidentified_goal(&self) -> bool {
         self.goals.iter().any(|goal| goal.task.is_none())
     }
 
     /// The indexes of the questions and goals.
-    pub fn steps(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn steps(&self) -> impl Iterator<Item = usize> {
         let questions = self.questions.iter().map(|question| question.step);
         questions.chain(self.goals.iter().map(|goal| goal.step))
     }
 
     /// Whether these pairs leave no doubt that both lessons ask for the same work. An extra question, or one that comes
     /// after its demonstration, could give an answer away.
-    pub fn is_same_work(&self, theirs: &Self, pairs: &[Pair]) -> bool {
+    pub(crate) fn is_same_work(&self, theirs: &Self, pairs: &[Pair]) -> bool {
         let certain = pairs.iter().filter(|pair| !pair.is_doubtful).count();
         let mut questions = self.questions.iter().zip(&theirs.questions);
         let is_any_later = questions.any(|(ours, theirs)| theirs.actions_before > ours.actions_before);
@@ -165,7 +165,7 @@ impl Outline {
 
     /// Pairs each question with the one that has the same text, or else with the one at the same position. Paired
     /// questions have as many choices.
-    pub fn pair_questions(&self, theirs: &Self) -> Vec<Pair> {
+    pub(crate) fn pair_questions(&self, theirs: &Self) -> Vec<Pair> {
         let rules: [Rule<Question>; 3] = [
             |ours, theirs, _| ours.text == theirs.text && ours.choices == theirs.choices,
             |ours, theirs, _| ours.text == theirs.text && ours.choices.len() == theirs.choices.len(),
@@ -176,7 +176,7 @@ impl Outline {
     }
 
     /// Pairs the goals for as long as they, and all that was done to the cluster before them, are the same.
-    pub fn pair_goals(&self, theirs: &Self) -> Vec<Pair> {
+    pub(crate) fn pair_goals(&self, theirs: &Self) -> Vec<Pair> {
         let both = self.goals.iter().zip(&theirs.goals);
         both.filter(|(ours, theirs)| ours.digest == theirs.digest)
             .map(|(ours, theirs)| ours.pair_with(theirs))
@@ -184,7 +184,7 @@ impl Outline {
     }
 
     /// Also pairs the goals that have changed, unless theirs is unidentified. Such a goal may be easier than ours.
-    pub fn pair_goals_across_editions(&self, theirs: &Self) -> Vec<Pair> {
+    pub(crate) fn pair_goals_across_editions(&self, theirs: &Self) -> Vec<Pair> {
         let rules: [Rule<Goal>; 5] = [
             |ours, theirs, _| ours.digest == theirs.digest,
             |ours, theirs, _| ours.task == theirs.task,
@@ -197,7 +197,7 @@ impl Outline {
     }
 
     /// The questions and goals that are the same, apart from a corrected wording.
-    pub fn certain_pairs(&self, theirs: &Self) -> Vec<Pair> {
+    pub(crate) fn certain_pairs(&self, theirs: &Self) -> Vec<Pair> {
         let mut pairs = self.pair_questions(theirs);
         pairs.retain(|pair| !pair.is_doubtful);
         pairs.extend(self.pair_goals(theirs));
@@ -205,7 +205,7 @@ impl Outline {
     }
 
     /// The position among our questions of each of theirs.
-    pub fn question_positions(&self, theirs: &Self) -> Vec<usize> {
+    pub(crate) fn question_positions(&self, theirs: &Self) -> Vec<usize> {
         positions(
             &self.questions,
             &theirs.questions,
@@ -215,7 +215,7 @@ impl Outline {
     }
 
     /// The position among our tasks of each of theirs.
-    pub fn task_positions(&self, theirs: &Self) -> Vec<usize> {
+    pub(crate) fn task_positions(&self, theirs: &Self) -> Vec<usize> {
         positions(
             &self.goals,
             &theirs.goals,

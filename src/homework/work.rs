@@ -38,12 +38,12 @@ pub(super) struct Work {
 
 impl Work {
     /// The work of one of this lesson's steps.
-    pub fn of(step: &Step, script: &Script) -> Self {
+    pub(crate) fn of(step: &Step, script: &Script) -> Self {
         Self::as_written(&normalized(step), script)
     }
 
     /// The same with the step's layout, as 02284adf hashed it.
-    pub fn as_written(step: &Step, script: &Script) -> Self {
+    pub(crate) fn as_written(step: &Step, script: &Script) -> Self {
         let mut step = step.clone();
         remove_wording(&mut step);
         remove_timeouts(&mut step, script.drill.is_some());

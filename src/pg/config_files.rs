@@ -28,7 +28,7 @@ const INITDB_LINES: [(&str, Option<&str>); 8] = [
 
 /// What a server says about its files and its settings.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// When the server last read its files, in microseconds since 1970.
     pub loaded_at_us: i64,
     /// In the order in which the server reads them.
@@ -45,7 +45,7 @@ pub struct Facts {
 
 /// A row of `pg_file_settings`. A syntax error has no name and no value.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct Line {
+pub(crate) struct Line {
     pub path: Option<String>,
     pub number: Option<u32>,
     pub name: Option<String>,
@@ -57,7 +57,7 @@ pub struct Line {
 
 /// A row of `pg_settings`.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct SettingRow {
+pub(crate) struct SettingRow {
     pub name: String,
     #[serde(rename = "setting")]
     pub value: Option<String>,
@@ -78,7 +78,7 @@ pub struct SettingRow {
 
 /// A row of `pg_hba_file_rules`. A line that can't be parsed has no `kind`.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct HbaRule {
+pub(crate) struct HbaRule {
     pub number: Option<u32>,
     pub kind: Option<String>,
     pub text: String,
@@ -87,11 +87,11 @@ pub struct HbaRule {
 }
 
 /// A setting's name in lower case, and a value as a file spells it.
-pub type Assignment = (String, String);
+pub(crate) type Assignment = (String, String);
 
 /// Whether a line has its effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     InForce,
     /// It is, but `ALTER DATABASE` or `ALTER ROLE` overrides it for some sessions.
     InForceByDefault,
@@ -110,11 +110,11 @@ pub enum State {
 
 impl Line {
     /// The file's name, without its directory.
-    pub fn file(&self) -> &str {
+    pub(crate) fn file(&self) -> &str {
         file_name(self.path.as_deref().unwrap_or_default())
     }
 
-    pub fn assignment(&self) -> Option<Assignment> {
+    pub(crate) fn assignment(&self) -> Option<Assignment> {
         Some((self.name.as_ref()?.to_ascii_lowercase(), self.value.clone()?))
     }
 
@@ -124,7 +124,7 @@ impl Line {
 }
 
 impl SettingRow {
-    pub fn needs_restart(&self) -> bool {
+    pub(crate) fn needs_restart(&self) -> bool {
         self.context == "postmaster"
     }
 
@@ -138,24 +138,24 @@ impl SettingRow {
     }
 }
 
-pub fn file_name(path: &str) -> &str {
+pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
 impl Facts {
-    pub fn setting_of(&self, line: &Line) -> Option<&SettingRow> {
+    pub(crate) fn setting_of(&self, line: &Line) -> Option<&SettingRow> {
         self.settings.iter().find(|setting| line.sets(&setting.name))
     }
 
     /// The last line that sets the same setting, if that is a later one.
-    pub fn line_overriding(&self, index: usize) -> Option<&Line> {
+    pub(crate) fn line_overriding(&self, index: usize) -> Option<&Line> {
         let name = self.lines[index].name.as_ref()?;
         self.lines[index + 1..].iter().rfind(|later| later.sets(name))
     }
 
     /// What the server has read at its last reload, judging by this reading alone. `earlier` is the same for the
     /// reload before.
-    pub fn assignments_read(&self, earlier: &BTreeSet<Assignment>) -> BTreeSet<Assignment> {
+    pub(crate) fn assignments_read(&self, earlier: &BTreeSet<Assignment>) -> BTreeSet<Assignment> {
         let winners = (0..self.lines.len()).filter(|index| self.line_overriding(*index).is_none());
         let assignments = winners.filter_map(|index| Some((&self.lines[index], self.lines[index].assignment()?)));
         assignments
@@ -194,7 +194,7 @@ impl Facts {
     }
 
     /// The state of the line with this index. `read` is from [`Self::assignments_read`], for the last reload.
-    pub fn state_of(&self, index: usize, read: &BTreeSet<Assignment>) -> State {
+    pub(crate) fn state_of(&self, index: usize, read: &BTreeSet<Assignment>) -> State {
         let line = &self.lines[index];
         if let Some(later) = self.line_overriding(index) {
             return self.state_of_overridden(line, later);
@@ -243,7 +243,7 @@ impl Facts {
     }
 
     /// Whether Patroni or `pg_basebackup` may have written this line, so that nobody minds if it is overridden.
-    pub fn is_written_by_a_program(&self, index: usize) -> bool {
+    pub(crate) fn is_written_by_a_program(&self, index: usize) -> bool {
         let line = &self.lines[index];
         let is_repeated_in_auto_conf = line.file() == "postgresql.auto.conf"
             && self.line_overriding(index).is_some_and(|later| later.path == line.path);
@@ -261,7 +261,7 @@ impl Facts {
     }
 
     /// The settings whose line was removed, but whose value is still in force.
-    pub fn removed_settings(&self) -> impl Iterator<Item = (&SettingRow, State)> {
+    pub(crate) fn removed_settings(&self) -> impl Iterator<Item = (&SettingRow, State)> {
         // After a syntax error, the rest of that file may be missing from the lines.
         let are_lines_complete = self.lines.iter().all(|line| line.name.is_some());
         let is_removed = move |setting: &&SettingRow| {
@@ -287,7 +287,7 @@ impl Facts {
 
     /// Whether `pg_hba.conf` has changed since the last reload, and a reload would apply it. A reload that an invalid
     /// setting has stopped isn't recorded, although it does read that file.
-    pub fn is_hba_not_reloaded(&self) -> bool {
+    pub(crate) fn is_hba_not_reloaded(&self) -> bool {
         let is_new = self.hba_modified_at_s > Some(self.loaded_at_us.div_euclid(1_000_000));
         let is_valid = self.hba_rules.iter().all(|rule| rule.kind.is_some());
         is_new && is_valid && !self.is_reload_refused()

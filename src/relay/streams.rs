@@ -12,7 +12,7 @@ use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _, TokioAsyncReadC
 use yamux::{Config, Connection, Mode};
 
 /// One of these connections.
-pub type Tunnel = Compat<yamux::Stream>;
+pub(crate) type Tunnel = Compat<yamux::Stream>;
 
 /// The most connections at once: more than the servers of a lab accept.
 const MAX_STREAMS: usize = 16 * 1024;
@@ -23,7 +23,7 @@ const BUFFER_SIZE: usize = 64 * 1024;
 
 /// Opens connections. Only the lab does that.
 #[derive(Clone, Debug)]
-pub struct Opener(mpsc::Sender<oneshot::Sender<Tunnel>>);
+pub(crate) struct Opener(mpsc::Sender<oneshot::Sender<Tunnel>>);
 
 impl Opener {
     pub(super) async fn open(&self) -> io::Result<Tunnel> {

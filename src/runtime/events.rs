@@ -15,27 +15,27 @@ const BATCH: usize = 200;
 
 /// The sending side of the stream.
 #[derive(Clone, Debug)]
-pub struct EventSender(mpsc::Sender<RuntimeEvent>);
+pub(crate) struct EventSender(mpsc::Sender<RuntimeEvent>);
 
 impl EventSender {
-    pub fn new() -> (Self, mpsc::Receiver<RuntimeEvent>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<RuntimeEvent>) {
         let (sender, receiver) = mpsc::channel(CAPACITY);
         (Self(sender), receiver)
     }
 
     /// Waits while the queue is full.
-    pub async fn send(&self, event: RuntimeEvent) {
+    pub(crate) async fn send(&self, event: RuntimeEvent) {
         // Fails only when the lab is ending and the receiver is gone.
         let _ = self.0.send(event).await;
     }
 
-    pub async fn send_state(&self, node: &NodeName, state: NodeState) {
+    pub(crate) async fn send_state(&self, node: &NodeName, state: NodeState) {
         self.send(RuntimeEvent::State(node.clone(), state)).await;
     }
 
     /// Reports log lines, and never waits: lines that don't fit are counted in `dropped_line_count`, and the next batch
     /// starts with a line that says how many.
-    pub fn try_send_log(&self, node: &NodeName, mut lines: Vec<LogLine>, dropped_line_count: &mut usize) {
+    pub(crate) fn try_send_log(&self, node: &NodeName, mut lines: Vec<LogLine>, dropped_line_count: &mut usize) {
         if lines.is_empty() {
             return;
         }

@@ -25,7 +25,7 @@ const SEVERITIES: [&str; 14] = [
 ];
 
 /// Parses one line: the first severity word ends the prefix.
-pub fn parse_log_line(line: &str) -> LogLine {
+pub(crate) fn parse_log_line(line: &str) -> LogLine {
     let line = truncate_line(line.trim_end_matches(['\n', '\r']));
     match split_at_severity(line) {
         Some((prefix, severity, text)) => LogLine {

@@ -101,7 +101,7 @@ pub(super) struct ShellEnvironment<'a> {
 impl ShellEnvironment<'_> {
     /// `shell.sh` for this node. `path` is put before `PATH`, as a word of `sh`: the directory of PostgreSQL's
     /// programs.
-    pub fn script_file(&self, path: &str) -> NodeFile {
+    pub(crate) fn script_file(&self, path: &str) -> NodeFile {
         let private = shell_quote(self.private);
         let script = include_str!("shell.sh");
         private_file(
@@ -111,7 +111,7 @@ impl ShellEnvironment<'_> {
     }
 
     /// The variables that the script reads each time, because the port may change.
-    pub fn variables_file(&self) -> NodeFile {
+    pub(crate) fn variables_file(&self) -> NodeFile {
         let Self {
             node,
             data,
@@ -151,11 +151,11 @@ mod as_base64 {
     use base64::engine::general_purpose::STANDARD;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
-    pub fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&STANDARD.encode(bytes))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
         STANDARD
             .decode(String::deserialize(from)?)
             .map_err(serde::de::Error::custom)

@@ -13,7 +13,7 @@ const NODES_MAX: usize = 17;
 const ROUND_TRIP_MAX: u64 = 2_000;
 
 /// The cluster of a lesson, without its settings.
-pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
+pub(crate) fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
     let Some(cluster) = file.table("cluster") else {
         return Topology::primary_with_standbys(2);
     };
@@ -77,7 +77,7 @@ fn read_patroni_plan(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Pa
 }
 
 /// A cluster that is listed node by node.
-pub fn read_explicit_topology(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
+pub(crate) fn read_explicit_topology(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
     let nodes = read_node_plans(reader, cluster);
     let distances = read_region_distances(reader, cluster);
     let clients = cluster.text("clients").and_then(|text| parse_region_name(reader, text));

@@ -96,7 +96,7 @@ pub(super) fn read_variants<'t>(
 impl<'t> Variant<'t> {
     /// The lesson's steps with this variant's. Those that break the cluster come right before the task, and its
     /// solution right after it.
-    pub fn merge_steps(&self, lesson_steps: &[TomlTable<'t>]) -> Vec<TomlTable<'t>> {
+    pub(crate) fn merge_steps(&self, lesson_steps: &[TomlTable<'t>]) -> Vec<TomlTable<'t>> {
         let own_steps = self.table.tables("step").into_iter();
         let (solution, fault): (Vec<_>, Vec<_>) = own_steps.partition(|step| step.has("solution"));
 
@@ -114,7 +114,7 @@ impl<'t> Variant<'t> {
     }
 
     /// `all` are the lesson's variants, including this one.
-    pub fn task_additions(&self, all: &[Self]) -> TaskAdditions {
+    pub(crate) fn task_additions(&self, all: &[Self]) -> TaskAdditions {
         let question = StepKind::Ask(QuizQuestion {
             text: "It works again. **What was the cause?**".to_owned(),
             choices: all.iter().map(|variant| variant.cause.clone()).collect(),

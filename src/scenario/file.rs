@@ -19,7 +19,12 @@ use crate::{
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all
 /// editions: of every PostgreSQL version and of every built-in solution.
-pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Consent) -> (Option<Scenario>, Diagnostics) {
+pub(crate) fn parse_scenario(
+    name: &str,
+    source: &str,
+    edition: Edition,
+    consent: Consent,
+) -> (Option<Scenario>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
 
     let is_trusted = is_trusted(source);
@@ -67,7 +72,7 @@ impl Uses {
     }
 }
 
-pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
+pub(crate) fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
     let mut reader = FileReader::new(name, source);
     let topology = reader.parse_and_check_toml(&fields::TOPOLOGY).map(|tree| {
         let file = TomlTable {

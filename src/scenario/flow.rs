@@ -30,7 +30,7 @@ mod refusal;
 mod rule_names;
 
 /// What a lesson says about its cluster before the first step.
-pub struct LessonHeader<'a> {
+pub(crate) struct LessonHeader<'a> {
     topology: &'a Topology,
     /// False if an error may have hidden some nodes or steps.
     is_complete: bool,
@@ -42,7 +42,7 @@ pub struct LessonHeader<'a> {
 }
 
 impl<'a> LessonHeader<'a> {
-    pub fn new(reader: &FileReader<'_>, file: &TomlTable<'_>, topology: &'a Topology) -> Self {
+    pub(crate) fn new(reader: &FileReader<'_>, file: &TomlTable<'_>, topology: &'a Topology) -> Self {
         let has_unknown_field = file.fields.keys().any(|key| LESSON.field(key.get_ref()).is_none());
         let has_malformed_cluster =
             file.has("cluster") && file.table("cluster").is_none_or(|table| reader.is_malformed(&table));
@@ -83,7 +83,7 @@ struct FlowChecker<'r, 'a> {
 }
 
 /// Checks the steps. A step that names only its session gets the session's node.
-pub fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut [SpannedStep]) {
+pub(crate) fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut [SpannedStep]) {
     let run = DryRun::new(header.topology);
     let mut checker = FlowChecker {
         reader,

@@ -181,7 +181,7 @@ pub(super) struct ClosingRecipes {
 }
 
 impl ClosingRecipes {
-    pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Self {
+    pub(crate) fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Self {
         let count = file.texts("own_server").len() + file.items("recipe").len();
         if count > RECIPES_MAX {
             let span = file
@@ -232,7 +232,7 @@ impl ClosingRecipes {
     }
 
     /// Adds the recipes' texts to a lesson's steps, and names the related recipes in its last text.
-    pub fn append_to(&self, steps: &mut Vec<Step>) {
+    pub(crate) fn append_to(&self, steps: &mut Vec<Step>) {
         steps.extend_from_slice(&self.steps);
         if let Some(last_text) = steps.iter_mut().rfind(|step| step.is_text()) {
             last_text.related_recipes.clone_from(&self.related);

@@ -7,7 +7,7 @@ use crate::table::Span;
 
 /// A step and its positions in the file.
 #[derive(Clone, Debug)]
-pub struct SpannedStep {
+pub(crate) struct SpannedStep {
     pub step: Step,
     /// The position of its action's text.
     pub span: Span,
@@ -28,7 +28,7 @@ pub struct SpannedStep {
 impl SpannedStep {
     /// A step that the file only implies, as a task implies its goal and a question its answer. It gets the position
     /// `span`.
-    pub fn implied_by_text(step: Step, span: &Span) -> Self {
+    pub(crate) fn implied_by_text(step: Step, span: &Span) -> Self {
         Self {
             step,
             span: span.clone(),
@@ -45,7 +45,7 @@ impl SpannedStep {
 /// The positions of a step's `at`, `show`, `holds`, conditions and queries. An answer has those of its question, not
 /// those of the text that follows it.
 #[derive(Clone, Debug, Default)]
-pub struct TextSpans {
+pub(crate) struct TextSpans {
     pub at: Vec<Span>,
     pub show: Vec<Span>,
     pub holds: Vec<Span>,
@@ -58,7 +58,7 @@ pub struct TextSpans {
 }
 
 /// A node that a text names.
-pub struct NodeRef {
+pub(crate) struct NodeRef {
     pub node: String,
     /// The position of the name, or of the metric with the name.
     pub span: Span,
@@ -68,7 +68,7 @@ pub struct NodeRef {
 
 impl TextSpans {
     /// The nodes that `at` and `show` name.
-    pub fn referenced_nodes(&self, step: &Step) -> Vec<NodeRef> {
+    pub(crate) fn referenced_nodes(&self, step: &Step) -> Vec<NodeRef> {
         let mut nodes = Vec::new();
         for (target, span) in step.highlights.iter().zip(&self.at) {
             if let HighlightTarget::Node(node) = target {

@@ -22,13 +22,13 @@ mod command_errors;
 mod feedback;
 mod goals;
 
-pub const STEPS_MAX: usize = 1_000;
+pub(crate) const STEPS_MAX: usize = 1_000;
 /// `within` of a wait by default.
 const WITHIN_MS: u64 = 10_000;
 
 /// One repetition of a `[[step]]`.
 #[derive(Clone)]
-pub struct ParsedStep {
+pub(crate) struct ParsedStep {
     pub annotations: Annotations,
     pub has_action: bool,
     /// The position of the whole step.
@@ -43,7 +43,7 @@ pub struct ParsedStep {
 
 /// Fields that may stand alone in a step, and then belong to the next one.
 #[derive(Clone, Default)]
-pub struct Annotations {
+pub(crate) struct Annotations {
     pub chapter: Option<String>,
     pub hints: Vec<String>,
     pub notes: Vec<String>,
@@ -51,7 +51,7 @@ pub struct Annotations {
 }
 
 impl Annotations {
-    pub fn merge(&mut self, later: Self) {
+    pub(crate) fn merge(&mut self, later: Self) {
         self.chapter = later.chapter.or(self.chapter.take());
         self.hints.extend(later.hints);
         self.notes.extend(later.notes);
@@ -62,7 +62,7 @@ impl Annotations {
 /// One repetition of a step. A repeated step has the variable `n` or `it`, with this value.
 type Repetition = Option<(&'static str, String)>;
 
-pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
+pub(crate) fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
     match (step.number("repeat"), step.key_span("each")) {
         (Some(_), Some(each)) => {
             reader.error(each, "use either repeat or each, not both");
@@ -89,7 +89,7 @@ pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Ve
 }
 
 /// Parses one repetition of a step. `task_hints` are the hints of the task that the step may be a solution of.
-pub fn parse(
+pub(crate) fn parse(
     reader: &mut FileReader<'_>,
     table: &TomlTable<'_>,
     vars: &Vars,
@@ -604,7 +604,7 @@ fn is_sqlstate(text: &str) -> bool {
 }
 
 /// What reports call a step that has no `name`.
-pub fn default_step_name(kind: &StepKind) -> String {
+pub(crate) fn default_step_name(kind: &StepKind) -> String {
     let short = |text: &str| format!("{:.80}", text.replace(['*', '`'], ""));
     let heading = |text: &str| short(text.lines().next().unwrap_or_default().trim_start_matches(['#', ' ']));
 

@@ -9,11 +9,11 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// A position: bytes of the file.
-pub type Span = Range<usize>;
+pub(crate) type Span = Range<usize>;
 
 /// A text and its position.
 #[derive(Clone, Debug)]
-pub struct SpannedText {
+pub(crate) struct SpannedText {
     pub text: String,
     /// Without the quotes.
     pub span: Span,
@@ -21,7 +21,7 @@ pub struct SpannedText {
 
 /// The whole file, or a table in it.
 #[derive(Clone, Debug)]
-pub struct TomlTable<'t> {
+pub(crate) struct TomlTable<'t> {
     /// The text of the whole file.
     pub source: &'t str,
     pub fields: &'t DeTable<'t>,
@@ -29,27 +29,27 @@ pub struct TomlTable<'t> {
 }
 
 impl<'t> TomlTable<'t> {
-    pub fn has(&self, field: &str) -> bool {
+    pub(crate) fn has(&self, field: &str) -> bool {
         self.fields.contains_key(field)
     }
 
-    pub fn value(&self, field: &str) -> Option<&'t DeValue<'t>> {
+    pub(crate) fn value(&self, field: &str) -> Option<&'t DeValue<'t>> {
         self.fields.get(field).map(Spanned::get_ref)
     }
 
     /// The position of a field's value.
-    pub fn value_span(&self, field: &str) -> Option<Span> {
+    pub(crate) fn value_span(&self, field: &str) -> Option<Span> {
         self.fields.get(field).map(Spanned::span)
     }
 
     /// The position of the whole table, from its heading to its last value.
-    pub fn span(&self) -> Span {
+    pub(crate) fn span(&self) -> Span {
         let value_ends = self.fields.values().map(|value| value.span().end);
         self.heading.start..value_ends.fold(self.heading.end, usize::max)
     }
 
     /// The position of a field's name.
-    pub fn key_span(&self, field: &str) -> Option<Span> {
+    pub(crate) fn key_span(&self, field: &str) -> Option<Span> {
         self.fields.get_key_value(field).map(|(key, _)| key.span())
     }
 
@@ -65,16 +65,16 @@ impl<'t> TomlTable<'t> {
     }
 
     /// The items of an array.
-    pub fn items(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
+    pub(crate) fn items(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
         self.value(field).and_then(DeValue::as_array).map_or(&[], |items| items)
     }
 
-    pub fn table(&self, field: &str) -> Option<Self> {
+    pub(crate) fn table(&self, field: &str) -> Option<Self> {
         self.as_table(self.fields.get(field)?)
     }
 
     /// The tables with the heading `[[field]]`.
-    pub fn tables(&self, field: &str) -> Vec<Self> {
+    pub(crate) fn tables(&self, field: &str) -> Vec<Self> {
         self.items(field)
             .iter()
             .filter_map(|item| self.as_table(item))
@@ -82,7 +82,7 @@ impl<'t> TomlTable<'t> {
     }
 
     /// The tables among the values of a field that has one or several.
-    pub fn inline_tables(&self, field: &str) -> Vec<Self> {
+    pub(crate) fn inline_tables(&self, field: &str) -> Vec<Self> {
         self.items_or_single_value(field)
             .iter()
             .filter_map(|item| self.as_table(item))
@@ -97,12 +97,12 @@ impl<'t> TomlTable<'t> {
         })
     }
 
-    pub fn text(&self, field: &str) -> Option<SpannedText> {
+    pub(crate) fn text(&self, field: &str) -> Option<SpannedText> {
         self.as_text(self.fields.get(field)?)
     }
 
     /// One text, or several.
-    pub fn texts(&self, field: &str) -> Vec<SpannedText> {
+    pub(crate) fn texts(&self, field: &str) -> Vec<SpannedText> {
         self.items_or_single_value(field)
             .iter()
             .filter_map(|item| self.as_text(item))
@@ -118,12 +118,12 @@ impl<'t> TomlTable<'t> {
         })
     }
 
-    pub fn number(&self, field: &str) -> Option<u32> {
+    pub(crate) fn number(&self, field: &str) -> Option<u32> {
         value_as_u32(self.value(field)?)
     }
 
     /// One number, or several.
-    pub fn numbers(&self, field: &str) -> Vec<u32> {
+    pub(crate) fn numbers(&self, field: &str) -> Vec<u32> {
         self.items_or_single_value(field)
             .iter()
             .filter_map(|item| value_as_u32(item.get_ref()))
@@ -131,12 +131,12 @@ impl<'t> TomlTable<'t> {
     }
 
     /// False if the field is missing.
-    pub fn flag(&self, field: &str) -> bool {
+    pub(crate) fn flag(&self, field: &str) -> bool {
         self.value(field).and_then(DeValue::as_bool).unwrap_or(false)
     }
 
     /// All fields that hold a scalar, with their values as [`scalar_as_setting_text`] gives them.
-    pub fn scalar_fields_as_text(&self) -> BTreeMap<String, String> {
+    pub(crate) fn scalar_fields_as_text(&self) -> BTreeMap<String, String> {
         self.fields
             .iter()
             .filter_map(|(key, value)| Some((key.get_ref().to_string(), scalar_as_setting_text(value.get_ref())?)))
@@ -145,7 +145,7 @@ impl<'t> TomlTable<'t> {
 }
 
 /// The position of a value without its quotes, if it has any.
-pub fn span_without_quotes(source: &str, span: Span) -> Span {
+pub(crate) fn span_without_quotes(source: &str, span: Span) -> Span {
     let raw = source.get(span.clone()).unwrap_or_default();
     for quote in ["\"\"\"", "'''", "\"", "'"] {
         if let Some(body) = raw.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) {
@@ -157,7 +157,7 @@ pub fn span_without_quotes(source: &str, span: Span) -> Span {
 }
 
 /// A scalar as text; true and false become on and off, as in settings.
-pub fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
+pub(crate) fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_owned()),
@@ -169,7 +169,7 @@ pub fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
 }
 
 /// A result of SQL as text; true and false become t and f, as PostgreSQL shows them.
-pub fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
+pub(crate) fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
     match value.as_bool() {
         Some(true) => Some("t".to_owned()),
         Some(false) => Some("f".to_owned()),
@@ -177,13 +177,13 @@ pub fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-pub fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {
+pub(crate) fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {
     let n = value.as_integer()?;
     u32::from_str_radix(n.as_str(), n.radix()).ok()
 }
 
 /// A time in milliseconds, less than a day.
-pub fn parse_duration_ms(text: &str) -> Option<u64> {
+pub(crate) fn parse_duration_ms(text: &str) -> Option<u64> {
     const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
     parse_micros(text).map(|us| us / 1_000).filter(|ms| *ms < DAY_MS)
 }

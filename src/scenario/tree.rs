@@ -23,7 +23,7 @@ const SHOWN_MAX: usize = 50;
 
 /// Reads a file and collects its diagnostics.
 #[derive(Debug)]
-pub struct FileReader<'a> {
+pub(crate) struct FileReader<'a> {
     name: &'a str,
     text: &'a str,
     diagnostics: Diagnostics,
@@ -38,7 +38,7 @@ pub struct FileReader<'a> {
 }
 
 impl<'a> FileReader<'a> {
-    pub fn new(name: &'a str, text: &'a str) -> Self {
+    pub(crate) fn new(name: &'a str, text: &'a str) -> Self {
         Self {
             name,
             text,
@@ -51,7 +51,7 @@ impl<'a> FileReader<'a> {
     }
 
     /// The file's tree, checked against `shape`. None if it isn't TOML.
-    pub fn parse_and_check_toml(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
+    pub(crate) fn parse_and_check_toml(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         if !errors.is_empty() {
             self.report_syntax_errors(errors, shape);
@@ -91,21 +91,21 @@ impl<'a> FileReader<'a> {
     }
 
     /// Whether an error was reported for the name or the kind of one of this table's fields.
-    pub fn is_malformed(&self, table: &TomlTable<'_>) -> bool {
+    pub(crate) fn is_malformed(&self, table: &TomlTable<'_>) -> bool {
         self.malformed_tables.contains(&table.heading.start)
     }
 
-    pub fn source_of(&self, span: &Span) -> &'a str {
+    pub(crate) fn source_of(&self, span: &Span) -> &'a str {
         self.text.get(span.clone()).unwrap_or_default()
     }
 
     /// Adds an error: the file can't be played.
-    pub fn error(&mut self, span: Span, message: impl Into<String>) {
+    pub(crate) fn error(&mut self, span: Span, message: impl Into<String>) {
         self.report(span, message.into(), Severity::Error);
     }
 
     /// Reports an error that quotes this line of `sh`, unless the file may run programs.
-    pub fn require_shell_consent(&mut self, span: Span, script: &str) {
+    pub(crate) fn require_shell_consent(&mut self, span: Span, script: &str) {
         if !self.allows_shell {
             let script = escape_control_chars(script.trim());
             self.error(
@@ -116,12 +116,12 @@ impl<'a> FileReader<'a> {
     }
 
     /// Adds a warning: the file can be played, but may not mean this.
-    pub fn warning(&mut self, span: Span, message: impl Into<String>) {
+    pub(crate) fn warning(&mut self, span: Span, message: impl Into<String>) {
         self.report(span, message.into(), Severity::Warning);
     }
 
     /// Adds a diagnostic, unless it is there already.
-    pub fn report(&mut self, span: Span, message: String, severity: Severity) {
+    pub(crate) fn report(&mut self, span: Span, message: String, severity: Severity) {
         if severity == Severity::Error {
             self.error_count += 1;
         }
@@ -148,33 +148,36 @@ impl<'a> FileReader<'a> {
         self.seen.insert(key);
     }
 
-    pub fn has_errors(&self) -> bool {
+    pub(crate) fn has_errors(&self) -> bool {
         self.diagnostics.has_errors()
     }
 
     /// Whether further errors are only counted. They then need no message: the search for a similar name takes time.
-    pub fn is_error_limit_reached(&self) -> bool {
+    pub(crate) fn is_error_limit_reached(&self) -> bool {
         self.diagnostics.shown.len() >= SHOWN_MAX && self.has_errors()
     }
 
     /// Whether the limit of diagnostics that are shown was passed.
-    pub fn has_omitted_diagnostics(&self) -> bool {
+    pub(crate) fn has_omitted_diagnostics(&self) -> bool {
         self.diagnostics.omitted_count > 0
     }
 
-    pub fn count_omitted_diagnostic(&mut self) {
+    pub(crate) fn count_omitted_diagnostic(&mut self) {
         self.diagnostics.omitted_count += 1;
     }
 
     /// What was read, unless the file has an error; and all diagnostics, in the order of the file.
-    pub fn finish<T>(mut self, parsed_value: Option<T>) -> (Option<T>, Diagnostics) {
+    pub(crate) fn finish<T>(mut self, parsed_value: Option<T>) -> (Option<T>, Diagnostics) {
         self.diagnostics.shown.sort_by_key(|c| (c.line, c.column));
         let value = if self.has_errors() { None } else { parsed_value };
         (value, self.diagnostics)
     }
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
-    pub fn parse<T: FromStr<Err: ToString>>(&mut self, SpannedText { text, span }: SpannedText) -> Option<(T, Span)> {
+    pub(crate) fn parse<T: FromStr<Err: ToString>>(
+        &mut self,
+        SpannedText { text, span }: SpannedText,
+    ) -> Option<(T, Span)> {
         match text.parse::<T>() {
             Ok(value) => Some((value, span)),
             Err(why) => {
@@ -186,7 +189,7 @@ impl<'a> FileReader<'a> {
 
     /// The position of `word` within `span`. It is the whole span if the file spells the word differently, as with an
     /// escape or a variable.
-    pub fn span_of_word_within(&self, span: &Span, word: &str) -> Span {
+    pub(crate) fn span_of_word_within(&self, span: &Span, word: &str) -> Span {
         if word.is_empty() {
             return span.clone();
         }

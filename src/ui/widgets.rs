@@ -245,7 +245,7 @@ pub(super) struct Cell<'a> {
 
 impl<'a> Cell<'a> {
     /// A cell with its text at the left.
-    pub fn new(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
+    pub(crate) fn new(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
         Self {
             width,
             text: Span::styled(text, style),
@@ -254,7 +254,7 @@ impl<'a> Cell<'a> {
     }
 
     /// A cell with its text at the right, as for numbers.
-    pub fn right_aligned(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
+    pub(crate) fn right_aligned(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
         Self {
             width,
             text: Span::styled(text, style),

@@ -1,6 +1,8 @@
 //! Tests that need no server: the model by messages alone, screens, lesson files, project conventions. Fast.
 //! `cargo test --test model NAME`.
 
+#![expect(unreachable_pub, reason = "a test program exports nothing")]
+
 #[path = "../support/model.rs"]
 mod support;
 

@@ -1,6 +1,8 @@
 //! Tests of the program that need no server: grading, pages, released names and refusals.
 //! `cargo test --test offline NAME`.
 
+#![expect(unreachable_pub, reason = "a test program exports nothing")]
+
 #[path = "../support/model.rs"]
 mod support;
 

@@ -1,6 +1,8 @@
 //! Tests that need real PostgreSQL, as processes and in containers: the library here, the program in `e2e`.
 //! `cargo test --test postgres NAME`.
 
+#![expect(unreachable_pub, reason = "a test program exports nothing")]
+
 #[macro_use]
 extern crate replab_test_attribute;
 

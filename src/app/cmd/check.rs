@@ -13,7 +13,7 @@ use crate::cli::{GlobalOptions, exit};
 
 /// Prints each file's diagnostics on standard error, and one line for each valid file. A course stands for its own file
 /// and its lessons.
-pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
+pub(crate) fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
     let mut results = Vec::new();
@@ -96,7 +96,7 @@ fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<D
 }
 
 /// Prints why a file can't be played, in the same format as `check`.
-pub fn print_diagnostics(diagnostics: &Diagnostics) -> std::io::Result<()> {
+pub(crate) fn print_diagnostics(diagnostics: &Diagnostics) -> std::io::Result<()> {
     for diagnostic in &diagnostics.shown {
         print_message(&format!("{diagnostic}\n"))?;
     }

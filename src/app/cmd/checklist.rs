@@ -9,7 +9,7 @@ use crate::cli::exit;
 const CHECKLIST: &str = include_str!("../../../docs/learning/checklist.md");
 
 /// Prints the checklist as Markdown, or its SQL file.
-pub fn run(wants_sql: bool) -> Result<u8> {
+pub(crate) fn run(wants_sql: bool) -> Result<u8> {
     print(if wants_sql { CHECKS_SQL } else { CHECKLIST })?;
     Ok(exit::OK)
 }

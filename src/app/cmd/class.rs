@@ -18,7 +18,7 @@ const DEFAULT_MINUTES: u32 = 10;
 
 /// Opens the lessons one after another, and prints the votes and the list of pairs at the end.
 /// `length` is the total time; without it, each lesson takes as long as its file says.
-pub async fn run(
+pub(crate) async fn run(
     common: &GlobalOptions,
     lessons: &[String],
     is_lecture: bool,

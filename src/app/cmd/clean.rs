@@ -17,7 +17,7 @@ use crate::app::{files, paths, socket};
 use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
 
 /// The resources that labs left or still use, on the engine (if reachable) and on disk.
-pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
+pub(crate) async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
     let mut found = process_clean::list_leftovers(&paths::xdg_base_dirs()?);
     found.extend(socket::list_socket_leftovers(&paths::sockets_dir()?));
     found.extend(docker::abandoned_builds());
@@ -30,7 +30,7 @@ pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
 }
 
 /// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
-pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
+pub(crate) fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
     let uid = rustix::process::geteuid().as_raw();
     all.iter()
         .filter(|leftover| !leftover.alive && leftover.owner.as_ref().is_some_and(|owner| owner.uid == uid))
@@ -38,7 +38,7 @@ pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
 }
 
 /// A line for the start of a lab, if servers of earlier labs are still running.
-pub async fn describe_abandoned_servers() -> Option<String> {
+pub(crate) async fn describe_abandoned_servers() -> Option<String> {
     let on_disk = find_leftovers(None).await.ok()?;
     let mut running_labs = BTreeSet::new();
     for left in filter_orphaned(&on_disk) {
@@ -109,7 +109,7 @@ impl CleanArgs {
     }
 }
 
-pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
     let args = &CleanArgs {
         dry_run: args.dry_run || common.read_only,
         ..args.clone()

@@ -25,7 +25,7 @@ const INDEX_FILE: &str = "index.html";
 const OWN_PAGE_MARK: &str = "--text: #1d2530; --dim: #5c6673; --line: #d5dae1;";
 
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
-pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
     let course = common.open_course()?;
     let mut names = lessons
         .iter()

@@ -72,7 +72,7 @@ impl DoctorCheck {
 }
 
 /// `replab doctor`: what works here. Succeeds if at least one runtime does.
-pub async fn run(common: &GlobalOptions) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions) -> Result<u8> {
     let probes = TaskTracker::new();
     let mut shutdown = signals::install_shutdown_handlers();
     signals::run_until_shutdown_join_probes(check_all(common, &probes), &mut shutdown, &probes).await
@@ -320,7 +320,7 @@ const NO_RUNTIME: &str = "This machine can't run servers yet, but you can watch 
 
 /// What `setup::find_runtime` would choose now, as far as is known without pulling or building an image.
 #[derive(Debug, Default)]
-pub struct RuntimePreview {
+pub(crate) struct RuntimePreview {
     /// The runtime, in a sentence.
     pub machine: String,
     /// Why it can't run on the runtime that the user named, or on the preferred one.
@@ -337,7 +337,7 @@ pub struct RuntimePreview {
 
 /// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would
 /// remove.
-pub async fn survey_machine(
+pub(crate) async fn survey_machine(
     common: &GlobalOptions,
     lessons: &[Scenario],
 ) -> Result<(RuntimePreview, Option<VersionGap>, Vec<Leftover>)> {
@@ -460,7 +460,7 @@ fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<Run
     })
 }
 
-pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
+pub(crate) async fn build_image(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
     let choice = Requirements::from_options(common, RuntimeNeeds::default())?.image_choice();
     let image = docker::build(&engine, &choice, &progress_printer(common))
@@ -474,7 +474,7 @@ pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
 }
 
 /// `replab image list`: for each version, the image that a lab would use.
-pub async fn list_images(common: &GlobalOptions) -> Result<u8> {
+pub(crate) async fn list_images(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
     let mut rows = Vec::new();
     for major in versions::SUPPORTED {

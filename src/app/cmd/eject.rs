@@ -20,7 +20,7 @@ use crate::app::print::print;
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Writes the files of a cluster that was never started.
-pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
+pub(crate) fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
     let major = common
         .postgres
         .unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
@@ -53,7 +53,7 @@ pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &Sy
 }
 
 /// Writes the files of a lab's cluster in its current state. Returns how to start it, or why it can't be written.
-pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
+pub(crate) fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
     if lab.first_group().patroni.is_some() {
         return Err("a lab under Patroni can't be ejected; `cat ~/patroni.yml` in a shell shows its setup".to_owned());
     }

@@ -23,7 +23,7 @@ use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
 const WIDTH: usize = 76;
 
 /// An exam that waits for its lab.
-pub struct Exam {
+pub(crate) struct Exam {
     options: ExamOptions,
     report: watch::Sender<ExamReport>,
     /// Whether each result is printed as it comes.
@@ -32,7 +32,7 @@ pub struct Exam {
 
 impl Exam {
     /// Starts the trials. The lab closes when they finish, or on a signal.
-    pub fn spawn_trials(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
+    pub(crate) fn spawn_trials(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
         let Self {
             options,
             report,
@@ -67,7 +67,7 @@ impl Exam {
 }
 
 /// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
-pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
     }

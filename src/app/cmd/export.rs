@@ -33,7 +33,7 @@ const STANDARD_OUTPUT: &str = "-";
 /// The default columns and rows of a frame.
 const DEFAULT_SIZE: (u16, u16) = (100, 30);
 
-pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
+pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
         let why = format!(

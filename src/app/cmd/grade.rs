@@ -28,7 +28,7 @@ const MAX_THREADS: usize = 4;
 const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Grades the hand-ins. Flags and skipped files don't change the exit code.
-pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
+pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let course = common.open_course()?;
     let (extensions, extension_warnings) = match &args.extensions {
         Some(path) => read_extensions(path, Some(&course))?,

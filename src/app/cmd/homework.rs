@@ -49,7 +49,7 @@ pub(in crate::app) fn describe_attempt_rule(course: &Course) -> String {
 }
 
 /// Writes a lesson without its solutions and notes.
-pub fn write_student_copy(
+pub(crate) fn write_student_copy(
     common: &GlobalOptions,
     StudentCopyArgs { lesson, out, hints }: &StudentCopyArgs,
 ) -> Result<u8> {
@@ -104,7 +104,7 @@ fn is_student_copy(path: &Path) -> bool {
 }
 
 /// Plays a lesson. A hand-in is the lab's recording, so it is written however the lab ends.
-pub async fn play(
+pub(crate) async fn play(
     common: &GlobalOptions,
     lesson: &str,
     edition: Edition,

@@ -40,7 +40,7 @@ struct RecordingRow {
 }
 
 /// `replab list --recordings`: lists the recordings by name, newest first. Unreadable files are reported.
-pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
+pub(crate) fn list_recordings(common: &GlobalOptions) -> Result<u8> {
     let mut all = Vec::new();
     for path in recorder::list_recordings_newest_first(&paths::recordings_dir()?) {
         match recorder::read_file_header(&path) {
@@ -99,7 +99,7 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
 
 /// `replab list`: the course's lessons, which of them were completed, and which need a newer PostgreSQL or another
 /// program.
-pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
+pub(crate) async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
     let course = common.open_course()?;
     let files = course.read_for_listing()?;
     let lessons: Vec<(&CourseLesson, &Scenario)> = course.lessons.iter().zip(&files).collect();

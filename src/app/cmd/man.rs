@@ -9,14 +9,14 @@ use color_eyre::eyre::Result;
 use crate::app::print::print;
 use crate::cli::{Cli, exit};
 
-pub fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
+pub(crate) fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "replab", &mut script);
     print(&String::from_utf8_lossy(&script))?;
     Ok(exit::OK)
 }
 
-pub fn print_man_page() -> Result<u8> {
+pub(crate) fn print_man_page() -> Result<u8> {
     let definition = Cli::command();
     let mut page = Vec::new();
     let man = Man::new(definition.clone());

@@ -16,7 +16,7 @@ const LESSON: &str = include_str!("../../../assets/new-lesson.toml");
 const COURSE: &str = include_str!("../../../assets/new-course.toml");
 
 /// Writes the file, and its folder if necessary. A file that exists is a usage error.
-pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
+pub(crate) fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
     let name = escape_control_chars(&file.display().to_string());
     if file.extension().is_none_or(|extension| extension != "toml") {
         bail!(UsageError(format!(

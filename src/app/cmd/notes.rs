@@ -129,7 +129,7 @@ async fn show_notes_until_quit_or_end(
 
 /// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits
 /// with its lab.
-pub async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+pub(crate) async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     if seat::belongs_to_student() {
         bail!(UsageError(
             "in a hosted class, only the logins in TEACHERS can open the presenter's notes".to_owned()

@@ -23,7 +23,7 @@ do = "compare rules{group}"
 }
 
 /// Measures on a cluster of this topology.
-pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
     common.refuse_if_read_only("price changes its lab")?;
 
     // With several groups, measure the first.

@@ -16,7 +16,7 @@ use crate::app::{files, paths, print, recorder, reports, signals, terminal};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 #[derive(Debug)]
-pub struct Recording {
+pub(crate) struct Recording {
     /// The name of its file, or that of the lesson if it is a shipped one.
     pub name: String,
     /// The path that the user gave; None for a shipped recording and one found in the state directory.
@@ -30,7 +30,7 @@ pub struct Recording {
 }
 
 /// Shows a recording, by default the last one.
-pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
     if common.record.is_some() {
         bail!(UsageError(
             "--record is for running labs; to keep a recording, copy its file".to_owned()
@@ -70,7 +70,7 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
 
 /// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or
 /// the first shipped one.
-pub fn find_recording(path_or_name: Option<&str>) -> Result<Recording> {
+pub(crate) fn find_recording(path_or_name: Option<&str>) -> Result<Recording> {
     let Some(name) = path_or_name else {
         return newest_readable_recording();
     };

@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one
 /// variable per address.
-pub fn libpq_env_variables(
+pub(crate) fn libpq_env_variables(
     addresses: &[(Endpoint, SocketAddr)],
     (user, database, passfile): (&str, &str, &str),
 ) -> Vec<[String; 2]> {
@@ -116,7 +116,7 @@ pub(in crate::app) async fn variables_and_journal(lab: Option<&str>) -> Result<(
 }
 
 /// `replab env`: prints the variables for a shell to evaluate.
-pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+pub(crate) async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     let (variables, _) = match variables_and_journal(lab).await {
         // `eval` runs what is printed. Without a failure the script would continue and reach another server.
         Err(why) if !common.json => {
@@ -140,7 +140,7 @@ pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Res
 }
 
 /// `replab run`: runs a program with these variables, then prints the lab's journal of that time.
-pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> Result<u8> {
     let (mut variables, before) = variables_and_journal(lab).await?;
     add_password(&mut variables);
     let code = run_program(environment::command(argv, &variables, None)).await?;
@@ -155,7 +155,7 @@ pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> 
 
 /// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during
 /// startup.
-pub fn run_program_until_exit(
+pub(crate) fn run_program_until_exit(
     argv: Vec<String>,
     lab: String,
     primary: NodeName,
@@ -266,7 +266,7 @@ async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entri
 }
 
 /// `replab psql`: on the primary, or on one node.
-pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String]) -> Result<u8> {
+pub(crate) async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String]) -> Result<u8> {
     let (mut variables, _) = variables_and_journal(lab).await?;
     if let Some(node) = node {
         let address = value_of(&variables, &node_variable(node)).map(str::to_owned);

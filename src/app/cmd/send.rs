@@ -14,7 +14,7 @@ use crate::app::socket_client::{LabEnded, send_command_unless_lab_ends};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Runs a command in a running lab and waits for it to finish.
-pub async fn run(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
     if common.read_only {
         bail!(UsageError(
             "do changes a lab, and --read-only refuses every action: omit --read-only".to_owned()

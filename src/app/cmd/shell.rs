@@ -20,7 +20,7 @@ use crate::app::socket_client::{ShellConnection, open_shell};
 use crate::cli::{EarlyExit, GlobalOptions, ShellArgs, UsageError, exit};
 
 /// Runs the shell, and returns its exit code.
-pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
     common.refuse_if_read_only("a shell can change anything on its node")?;
     let node: NodeName = node
         .parse()

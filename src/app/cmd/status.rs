@@ -12,7 +12,7 @@ use crate::app::socket_client::send_command;
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Prints the status. The exit code says whether all nodes are healthy.
-pub async fn run(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     let reply = send_command(lab, STATUS.to_owned()).await?;
     let Some(status) = reply.status else {
         bail!(UsageError(reply.error.unwrap_or_default()));

@@ -26,13 +26,13 @@ use crate::cli::{GlobalOptions, TestdbArgs};
 const SETTINGS: [(&str, &str); 2] = [("datestyle", "iso, mdy"), ("fsync", "off")];
 
 /// A command that waits for its cluster.
-pub struct TestRun {
+pub(crate) struct TestRun {
     argv: Vec<String>,
     schema: Option<Schema>,
 }
 
 /// Runs the command, and returns its exit code.
-pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: TestdbArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: TestdbArgs) -> Result<u8> {
     common.refuse_if_read_only("tests change their database")?;
     let schema = schema.as_deref().map(Schema::read).transpose()?;
 
@@ -87,7 +87,7 @@ fn describe_unmet_rule(settings: &[(String, String)], topology: &Topology) -> Op
 impl TestRun {
     /// Loads the schema and runs the command. Resolves to its exit code, or to that of a signal received before it
     /// started.
-    pub fn start(
+    pub(crate) fn start(
         self,
         lab: Arc<Context>,
         info: &RuntimeInfo,
@@ -133,7 +133,7 @@ impl TestRun {
 }
 
 /// The variables of a test database, without its password. Each names one address, because many drivers take no list.
-pub fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) -> Vec<[String; 2]> {
+pub(crate) fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) -> Vec<[String; 2]> {
     let address = |wanted: Endpoint| all.iter().find(|(endpoint, _)| *endpoint == wanted).map(|(_, at)| *at);
     let Some(primary) = address(Endpoint::Primary) else {
         return Vec::new();

@@ -27,7 +27,7 @@ pub struct LabHandle {
 }
 
 /// Finds a node's control connection, or says why there is none.
-pub type ControlOfNode = dyn Fn(&NodeName) -> Result<Control, String> + Send + Sync;
+pub(super) type ControlOfNode = dyn Fn(&NodeName) -> Result<Control, String> + Send + Sync;
 
 impl LabHandle {
     /// The state at the last tick.

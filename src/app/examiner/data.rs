@@ -23,7 +23,7 @@ const SHOWN_ROWS: usize = 10;
 const MAX_CHECK_BYTES: u64 = 1 << 20;
 
 /// Reads the file of `--check`. The error says why it can't be used.
-pub fn read_check(path: &Path) -> Result<String, UsageError> {
+pub(crate) fn read_check(path: &Path) -> Result<String, UsageError> {
     let refuse = |why: &str| UsageError(format!("can't read {}: {why}", path.display()));
     let mut bytes = Vec::new();
     let read = regular_file::open(path).and_then(|file| file.take(MAX_CHECK_BYTES + 1).read_to_end(&mut bytes));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const RETAINED_COUNT: usize = 19;
 
 /// Creates an empty file in `dir` that only this user can read, and removes the oldest ones.
-pub fn create_output_file(dir: &Path) -> io::Result<PathBuf> {
+pub(crate) fn create_output_file(dir: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(dir)?;
     let mut earlier: Vec<PathBuf> = fs::read_dir(dir)?.flatten().map(|entry| entry.path()).collect();
     earlier.retain(|path| path.extension().is_some_and(|extension| extension == "log"));

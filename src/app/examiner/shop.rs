@@ -35,7 +35,7 @@ const LIMITS: ExamLimits = ExamLimits {
 
 /// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels
 /// it.
-pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
+pub(crate) async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
     let reset = async {
         let _ = states

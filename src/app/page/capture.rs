@@ -64,7 +64,7 @@ struct Reading {
 }
 
 impl<'a> FrameCapture<'a> {
-    pub fn new(index: &'a RecordingIndex, size: (u16, u16), shades: [Shade; 2], frame_ms: u64) -> Self {
+    pub(super) fn new(index: &'a RecordingIndex, size: (u16, u16), shades: [Shade; 2], frame_ms: u64) -> Self {
         let encoder = Animation::new(shades.map(|shade| export_view(Medium::Page, size, shade).theme));
         Self {
             index,
@@ -107,7 +107,7 @@ impl<'a> FrameCapture<'a> {
     }
 
     /// Captures the next frame, unless playback is paused.
-    pub fn capture_frame_unless_paused(&mut self, lab: &Lab) {
+    pub(super) fn capture_frame_unless_paused(&mut self, lab: &Lab) {
         if let Some(reading) = &mut self.reading {
             if lab.shared.now.ms_since(reading.appeared_at) <= CAPTURE_DELAY_MS {
                 reading.lab = lab.clone();
@@ -127,7 +127,7 @@ impl<'a> FrameCapture<'a> {
 
     /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text
     /// which was passed.
-    pub fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
+    pub(super) fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
         let Some(script) = &lab.shared.script else {
             self.assign_marks_to_next_frame(lab.shared.now);
             return;
@@ -248,7 +248,7 @@ impl<'a> FrameCapture<'a> {
     }
 
     /// Captures the lab's final state. Returns the texts, and the animation as `src/app/page/player.js` reads it.
-    pub fn finish(mut self, lab: &Lab) -> (Vec<PausePoint>, Value) {
+    pub(super) fn finish(mut self, lab: &Lab) -> (Vec<PausePoint>, Value) {
         if let Some(reading) = self.reading.take() {
             self.add_pause_point(reading.step, &reading.lab);
         }

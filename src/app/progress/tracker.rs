@@ -49,7 +49,7 @@ impl Position {
 }
 
 #[derive(Debug, Default)]
-pub struct ProgressTracker {
+pub(crate) struct ProgressTracker {
     saved: Position,
     /// When the last save failed; None if it succeeded.
     failed_at: Option<Instant>,
@@ -62,7 +62,12 @@ pub struct ProgressTracker {
 
 impl ProgressTracker {
     /// If the position has changed, calls `before_saving` and saves it. Returns a warning for the user, if there is one.
-    pub fn record_position(&mut self, lab: &Shared, course: &Course, before_saving: impl FnOnce()) -> Option<String> {
+    pub(crate) fn record_position(
+        &mut self,
+        lab: &Shared,
+        course: &Course,
+        before_saving: impl FnOnce(),
+    ) -> Option<String> {
         let script = lab
             .lesson()
             .filter(|script| script.interactive && script.jump.is_none())?;

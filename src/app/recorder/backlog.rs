@@ -19,7 +19,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub fn after(saved_bytes: u64) -> Self {
+    pub(super) fn after(saved_bytes: u64) -> Self {
         Self {
             saved_bytes,
             unsaved: Vec::new(),
@@ -28,7 +28,7 @@ impl Backlog {
     }
 
     /// Tries to write everything that is unsaved, including these bytes.
-    pub fn append(&mut self, file: &File, bytes: &[u8]) {
+    pub(super) fn append(&mut self, file: &File, bytes: &[u8]) {
         self.unsaved.extend_from_slice(bytes);
         match file.write_all_at(&self.unsaved, self.saved_bytes) {
             Ok(()) => *self = Self::after(self.saved_bytes + self.unsaved.len() as u64),
@@ -37,7 +37,7 @@ impl Backlog {
     }
 
     /// Tries one last time, and then saves a copy elsewhere. The error tells the student where their work is.
-    pub fn finish(&mut self, file: &File, path: &Path) -> Result<(), String> {
+    pub(super) fn finish(&mut self, file: &File, path: &Path) -> Result<(), String> {
         self.append(file, &[]);
         let Some(why) = &self.error else { return Ok(()) };
 

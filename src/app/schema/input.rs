@@ -95,7 +95,7 @@ pub(super) struct Lines {
 
 impl Lines {
     /// Appends the next line with its line break, which even the last one gets. False at the end of the file.
-    pub fn append_next(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
+    pub(super) fn append_next(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
         let start = text.len();
         loop {
             let before = text.len();

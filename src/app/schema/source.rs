@@ -33,13 +33,13 @@ struct Origin {
 
 impl Script {
     /// Reads a script to its end. The error says which file can't be read, or is cut off.
-    pub fn scan(path: &Path, lines: Lines) -> Result<Self, String> {
+    pub(super) fn scan(path: &Path, lines: Lines) -> Result<Self, String> {
         Self::write(path, lines, "", &mut |_| Ok(()))
     }
 
     /// Like [`Self::scan`], and gives `output` the text for the psql of this version, such as "15.18". Its error ends
     /// the work.
-    pub fn write(path: &Path, lines: Lines, version: &str, output: Output<'_>) -> Result<Self, String> {
+    pub(super) fn write(path: &Path, lines: Lines, version: &str, output: Output<'_>) -> Result<Self, String> {
         let (major, minor) = version.split_once('.').unwrap_or_default();
         let is_too_old = |(listed_major, since): &(&str, u32)| {
             *listed_major == major && minor.parse().is_ok_and(|minor: u32| minor < *since)
@@ -58,7 +58,7 @@ impl Script {
     }
 
     /// The SQL of an archive, which has no includes. `name` is what messages call it.
-    pub fn of_archive(name: String, sql: &[u8]) -> Self {
+    pub(super) fn of_archive(name: String, sql: &[u8]) -> Self {
         let mut roles = Roles::default();
         Scanner::default().scan(sql, true, &mut roles);
         Self {
@@ -73,7 +73,7 @@ impl Script {
     }
 
     /// `FILE:LINE` for a line of the script.
-    pub fn locate(&self, script_line: usize) -> Option<String> {
+    pub(super) fn locate(&self, script_line: usize) -> Option<String> {
         let origin = self.origins.iter().rfind(|origin| origin.script_line <= script_line)?;
         Some(format!(
             "{}:{}",

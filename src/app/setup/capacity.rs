@@ -18,7 +18,7 @@ const MIN_FREE_BYTES: u64 = 512 * MIB;
 const OPEN_FILES: u64 = 1024;
 
 /// Bytes that must be free for a lab whose writer pauses below `disk_floor` free bytes; 0 means that it never does.
-pub fn required_free_bytes(disk_floor: u64) -> u64 {
+pub(crate) fn required_free_bytes(disk_floor: u64) -> u64 {
     if disk_floor == 0 {
         return MIN_FREE_BYTES;
     }
@@ -26,7 +26,7 @@ pub fn required_free_bytes(disk_floor: u64) -> u64 {
 }
 
 /// Refuses a disk with too little free space, including one where the writer would stop immediately.
-pub fn check_disk_space(path: &Path, disk_floor: u64) -> Result<()> {
+pub(crate) fn check_disk_space(path: &Path, disk_floor: u64) -> Result<()> {
     let Ok(free) = free_bytes(path) else {
         return Ok(());
     };
@@ -53,13 +53,13 @@ pub fn check_disk_space(path: &Path, disk_floor: u64) -> Result<()> {
 }
 
 /// Checks that the cache and state directories are writable.
-pub fn check_writable(dirs: &Dirs) -> Result<()> {
+pub(crate) fn check_writable(dirs: &Dirs) -> Result<()> {
     check_dir_writable(&dirs.cache, "XDG_CACHE_HOME")?;
     check_dir_writable(&dirs.state, "XDG_STATE_HOME")
 }
 
 /// Writes and removes a file in a directory, or in its nearest existing ancestor.
-pub fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
+pub(crate) fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     let written = tempfile::Builder::new().prefix(".replab-").tempfile_in(existing);
     let written = written.and_then(|mut file| file.write_all(b"tried\n").and_then(|()| file.flush()));
@@ -77,7 +77,7 @@ pub fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
 }
 
 /// A warning if no script can run from this directory. The nodes' shells have their `pg_ctl` there.
-pub fn noexec_warning(dir: &Path) -> Option<String> {
+pub(crate) fn noexec_warning(dir: &Path) -> Option<String> {
     let script = tempfile::NamedTempFile::new_in(dir).ok()?;
     script.as_file().set_permissions(Permissions::from_mode(0o700)).ok()?;
     if access(script.path(), Access::EXEC_OK).is_ok() {
@@ -137,7 +137,7 @@ fn raised_open_files_limit(limit: Rlimit) -> Rlimit {
 
 /// Raises the soft limit on open files, then refuses limits too low for a lab.
 /// If its servers are containers (`servers_are_processes` is false), only the limit on open files matters.
-pub fn raise_and_check_rlimits(servers_are_processes: bool) -> Result<()> {
+pub(crate) fn raise_and_check_rlimits(servers_are_processes: bool) -> Result<()> {
     if let Err(error) = setrlimit(Resource::Nofile, raised_open_files_limit(getrlimit(Resource::Nofile))) {
         tracing::warn!(%error, "the limit on open files could not be raised");
     }

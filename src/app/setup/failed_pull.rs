@@ -12,7 +12,7 @@ const FILE: &str = "pull-failed";
 /// It outlasts a class, but the next day the laptop may be on a better network.
 const RETRY_AFTER: Duration = Duration::from_hours(12);
 
-pub fn is_recent() -> bool {
+pub(crate) fn is_recent() -> bool {
     age().is_ok_and(|age| age < RETRY_AFTER)
 }
 
@@ -30,6 +30,6 @@ pub(super) fn record() -> Result<()> {
 }
 
 /// Lets the next lab try again. Fails if the state directory isn't writable.
-pub fn forget() -> Result<()> {
+pub(crate) fn forget() -> Result<()> {
     Ok(files::remove_if_exists(&paths::xdg_base_dirs()?.state.join(FILE))?)
 }

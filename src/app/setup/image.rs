@@ -15,7 +15,7 @@ const PULL_BAR: &str = "{msg:11} [{wide_bar}] {decimal_bytes:>9} of {decimal_tot
 
 /// What a lab does if the engine has no image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pull {
+pub(crate) enum Pull {
     /// It tries local binaries first.
     Postponed,
     /// It pulls the image, and falls back to local binaries if that fails.
@@ -25,7 +25,7 @@ pub enum Pull {
 }
 
 impl Pull {
-    pub fn for_lab(required: &Requirements<'_>, dirs: &Dirs) -> Self {
+    pub(crate) fn for_lab(required: &Requirements<'_>, dirs: &Dirs) -> Self {
         if !required.allows_process_runtime() {
             return Self::Required;
         }

@@ -16,7 +16,7 @@ use crate::cli::{GlobalOptions, RuntimeChoice, UsageError};
 
 /// What a lab needs of its runtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RuntimeNeeds {
+pub(crate) struct RuntimeNeeds {
     /// The oldest major version of PostgreSQL that it works with.
     pub min_version: Option<u32>,
     /// Links between nodes that can be faulted.
@@ -32,7 +32,7 @@ pub struct RuntimeNeeds {
 }
 
 /// Refuses settings with which the cluster can't run.
-pub fn validate_settings(topology: &Topology) -> Result<()> {
+pub(crate) fn validate_settings(topology: &Topology) -> Result<()> {
     let too_low = topology.too_low_settings();
     if too_low.is_empty() {
         return Ok(());
@@ -44,14 +44,14 @@ pub fn validate_settings(topology: &Topology) -> Result<()> {
 
 /// The options that choose a runtime, and what the lab needs of it.
 #[derive(Clone, Copy, Debug)]
-pub struct Requirements<'a> {
+pub(crate) struct Requirements<'a> {
     pub common: &'a GlobalOptions,
     pub needs: RuntimeNeeds,
 }
 
 impl<'a> Requirements<'a> {
     /// Refuses options that contradict each other, or a version that is too old for the lab.
-    pub fn from_options(common: &'a GlobalOptions, needs: RuntimeNeeds) -> Result<Self> {
+    pub(crate) fn from_options(common: &'a GlobalOptions, needs: RuntimeNeeds) -> Result<Self> {
         if let Some(why) = describe_option_conflict(common) {
             return Err(UsageError(why).into());
         }
@@ -81,11 +81,11 @@ impl<'a> Requirements<'a> {
         Ok(required)
     }
 
-    pub fn allows_docker(&self) -> bool {
+    pub(crate) fn allows_docker(&self) -> bool {
         self.common.runtime != RuntimeChoice::Process && self.common.pg_bin.is_none() && self.needs.patroni.is_none()
     }
 
-    pub fn allows_process_runtime(&self) -> bool {
+    pub(crate) fn allows_process_runtime(&self) -> bool {
         self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs_containers()
     }
 
@@ -94,11 +94,11 @@ impl<'a> Requirements<'a> {
     }
 
     /// The directory with PostgreSQL's programs, if the user named one.
-    pub fn bin_dir(&self) -> Option<&'a Path> {
+    pub(crate) fn bin_dir(&self) -> Option<&'a Path> {
         self.common.pg_bin.as_deref()
     }
 
-    pub fn version_requirement(&self) -> VersionRequirement {
+    pub(crate) fn version_requirement(&self) -> VersionRequirement {
         VersionRequirement {
             exact: self.common.postgres,
             minimum: self.needs.min_version,
@@ -106,7 +106,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// The image to look for.
-    pub fn image_choice(&self) -> ImageChoice {
+    pub(crate) fn image_choice(&self) -> ImageChoice {
         let default_major = POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES));
         let major = self.common.postgres.unwrap_or(default_major);
         ImageChoice {
@@ -116,7 +116,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// The local image, if any. Rejects one with an unsuitable version.
-    pub async fn local_image(&self, engine: &Engine) -> replab_runtime::Result<Option<Image>> {
+    pub(crate) async fn local_image(&self, engine: &Engine) -> replab_runtime::Result<Option<Image>> {
         docker::find_image(engine, &self.image_choice())
             .await?
             .map(|image| self.validate_image(image))
@@ -124,7 +124,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Rejects an image with an unsuitable version.
-    pub fn validate_image(&self, image: Image) -> replab_runtime::Result<Image> {
+    pub(crate) fn validate_image(&self, image: Image) -> replab_runtime::Result<Image> {
         let Image { name, major, .. } = &image;
         let wanted = self.version_requirement();
         if wanted.accepts(*major) {
@@ -148,7 +148,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
-    pub fn check_may_fetch(&self, choice: &ImageChoice) -> replab_runtime::Result<()> {
+    pub(crate) fn check_may_fetch(&self, choice: &ImageChoice) -> replab_runtime::Result<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
         match versions::check_major_with_warning(choice.major) {
             Ok(Some(why)) if !named => {

@@ -24,7 +24,7 @@ type Found = (AnyRuntime, RuntimeInfo);
 
 /// Finds the requested runtime. Its checks run as tasks of `probes`, which a cancelled caller awaits so that nothing is
 /// left behind.
-pub async fn find_runtime(common: &GlobalOptions, needs: RuntimeNeeds, probes: &TaskTracker) -> Result<Found> {
+pub(crate) async fn find_runtime(common: &GlobalOptions, needs: RuntimeNeeds, probes: &TaskTracker) -> Result<Found> {
     let required = Requirements::from_options(common, needs)?;
     let dirs = xdg_base_dirs()?;
     capacity::check_writable(&dirs).map_err(error_with_hint)?;

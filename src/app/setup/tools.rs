@@ -15,14 +15,14 @@ use crate::app::paths::xdg_base_dirs;
 use crate::cli::GlobalOptions;
 
 /// A tool that a lab can get.
-pub enum LocalTool {
+pub(crate) enum LocalTool {
     /// Installed, or fetched earlier.
     Installed(InstalledTool),
     Fetchable(Source),
 }
 
 /// Looks for a tool without downloading anything.
-pub fn find_local_tool(common: &GlobalOptions, tool: Tool, dirs: &Dirs) -> Result<LocalTool, RuntimeError> {
+pub(crate) fn find_local_tool(common: &GlobalOptions, tool: Tool, dirs: &Dirs) -> Result<LocalTool, RuntimeError> {
     if let Some(installed) = tool.find(dirs) {
         return Ok(LocalTool::Installed(installed));
     }
@@ -128,7 +128,7 @@ async fn fetch_if_necessary(
 
 /// What the lessons under Patroni need, and can't get here.
 #[derive(Clone, Debug, Default)]
-pub struct ToolGaps(Vec<ToolGap>);
+pub(crate) struct ToolGaps(Vec<ToolGap>);
 
 #[derive(Clone, Debug)]
 struct ToolGap {
@@ -151,7 +151,7 @@ impl ToolGap {
 
 impl ToolGaps {
     /// Nothing is downloaded to find them.
-    pub fn find(common: &GlobalOptions, lessons: &[Scenario]) -> Self {
+    pub(crate) fn find(common: &GlobalOptions, lessons: &[Scenario]) -> Self {
         let Ok(dirs) = xdg_base_dirs() else {
             return Self::default();
         };
@@ -175,18 +175,18 @@ impl ToolGaps {
     }
 
     /// The first thing that this lesson lacks, in a word.
-    pub fn missing_for(&self, lesson: &Scenario) -> Option<&'static str> {
+    pub(crate) fn missing_for(&self, lesson: &Scenario) -> Option<&'static str> {
         self.0.iter().find(|gap| gap.affects(lesson)).map(ToolGap::name)
     }
 
     /// Everything that this lesson lacks: "a local PostgreSQL, Patroni, etcd".
-    pub fn describe_missing(&self, lesson: &Scenario) -> String {
+    pub(crate) fn describe_missing(&self, lesson: &Scenario) -> String {
         let gaps = self.0.iter().filter(|gap| gap.affects(lesson));
         joined(gaps.map(|gap| gap.tool.map_or("a local PostgreSQL", Tool::name)), ", ")
     }
 
     /// For each gap: "1 lesson needs HAProxy: install the package haproxy".
-    pub fn summaries(&self, lessons: &[Scenario]) -> Vec<String> {
+    pub(crate) fn summaries(&self, lessons: &[Scenario]) -> Vec<String> {
         let summary = |gap: &ToolGap| {
             let count = lessons.iter().filter(|lesson| gap.affects(lesson)).count();
             let verb = if count == 1 { "needs" } else { "need" };

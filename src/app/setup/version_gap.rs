@@ -11,7 +11,7 @@ use crate::cli::GlobalOptions;
 
 /// Labs run here, but some lessons need a newer PostgreSQL.
 #[derive(Clone, Debug)]
-pub struct VersionGap {
+pub(crate) struct VersionGap {
     /// The oldest major version that a lesson needs and no lab can get.
     from: u32,
     /// How to get it.
@@ -21,7 +21,7 @@ pub struct VersionGap {
 impl VersionGap {
     /// None if none of these lessons is known to lack its version, or if no lab can run at all. `engine` is the Docker
     /// engine, if one is reachable.
-    pub async fn find(common: &GlobalOptions, engine: Option<&Engine>, lessons: &[Scenario]) -> Option<Self> {
+    pub(crate) async fn find(common: &GlobalOptions, engine: Option<&Engine>, lessons: &[Scenario]) -> Option<Self> {
         let required = Requirements::from_options(common, RuntimeNeeds::default()).ok()?;
         let minimums: BTreeSet<u32> = lessons.iter().filter_map(min_major).collect();
         let gap_above = |major: u32, hint: &str| {
@@ -66,17 +66,17 @@ impl VersionGap {
     }
 
     /// Like [`Self::find`], but connects to the engine itself.
-    pub async fn connect_and_find(common: &GlobalOptions, lessons: &[Scenario]) -> Option<Self> {
+    pub(crate) async fn connect_and_find(common: &GlobalOptions, lessons: &[Scenario]) -> Option<Self> {
         Self::find(common, Engine::connect().await.ok().as_ref(), lessons).await
     }
 
     /// The major version that this lesson needs, if no lab can get it.
-    pub fn missing_major(&self, lesson: &Scenario) -> Option<u32> {
+    pub(crate) fn missing_major(&self, lesson: &Scenario) -> Option<u32> {
         min_major(lesson).filter(|major| *major >= self.from)
     }
 
     /// "2 lessons need a newer PostgreSQL".
-    pub fn summary(&self, lessons: &[Scenario]) -> String {
+    pub(crate) fn summary(&self, lessons: &[Scenario]) -> String {
         match lessons.iter().filter_map(|lesson| self.missing_major(lesson)).count() {
             1 => "1 lesson needs a newer PostgreSQL".to_owned(),
             count => format!("{count} lessons need a newer PostgreSQL"),
@@ -84,7 +84,7 @@ impl VersionGap {
     }
 
     /// The lessons' numbers by version: "version 16 for 27, 28; version 17 for 13".
-    pub fn numbers_by_version(&self, lessons: &[Scenario]) -> String {
+    pub(crate) fn numbers_by_version(&self, lessons: &[Scenario]) -> String {
         let majors: BTreeSet<u32> = lessons.iter().filter_map(|lesson| self.missing_major(lesson)).collect();
         let part = |major: u32| {
             let needing = lessons

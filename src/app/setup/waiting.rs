@@ -59,7 +59,7 @@ pub(super) async fn connect(required: &Requirements<'_>, dirs: &Dirs) -> Result<
 
 /// Connects to the engine for `replab doctor`. A silent engine gets as much time as in a lab without a person, but an
 /// error that the engine answers with is the result.
-pub async fn connect_patiently(common: &GlobalOptions) -> Result<Engine, RuntimeError> {
+pub(crate) async fn connect_patiently(common: &GlobalOptions) -> Result<Engine, RuntimeError> {
     let connected = match Engine::try_connect().await {
         Err(error) if error.state == EngineState::Starting => wait_unattended(common, error).await,
         connected => connected,
@@ -99,7 +99,7 @@ impl Retries {
 }
 
 /// The engine's state, its socket, its answer, and what to do about it.
-pub fn describe_with_advice(error: &ConnectError) -> String {
+pub(crate) fn describe_with_advice(error: &ConnectError) -> String {
     format!("{}{}", error.summary(), format_hint_suffix(&error.cause))
 }
 

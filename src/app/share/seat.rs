@@ -9,13 +9,13 @@ use replab_runtime::hash::{FNV_BASIS, fnv};
 const MAX_ANSWERS: usize = 200;
 
 /// The seat's login name; None outside a hosted class.
-pub fn login() -> Option<&'static str> {
+pub(crate) fn login() -> Option<&'static str> {
     static LOGIN: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("REPLAB_SEAT").ok());
     LOGIN.as_deref().filter(|login| !login.is_empty())
 }
 
 /// Whether replab is running in a seat that isn't a teacher's. assets/hosting/seat/start.sh sets the variable.
-pub fn belongs_to_student() -> bool {
+pub(crate) fn belongs_to_student() -> bool {
     login().is_some() && std::env::var_os("SEAT_IS_TEACHER").is_none()
 }
 

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 /// A path to a socket that is short enough to bind or connect to. It is valid until it is dropped.
 #[derive(Debug)]
-pub struct ShortPath {
+pub(crate) struct ShortPath {
     pub path: PathBuf,
     /// Holds a link to the socket's directory, if the socket's own path is too long.
     _link_dir: Option<TempDir>,
@@ -17,7 +17,7 @@ pub struct ShortPath {
 
 impl ShortPath {
     /// Fails if the socket's path is too long, and the temporary directory isn't writable or has a long path too.
-    pub fn to(socket: &Path) -> io::Result<Self> {
+    pub(crate) fn to(socket: &Path) -> io::Result<Self> {
         let (Some(dir), Some(name), false) = (socket.parent(), socket.file_name(), fits(socket)) else {
             return Ok(Self {
                 path: socket.to_owned(),

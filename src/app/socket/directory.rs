@@ -12,10 +12,10 @@ use super::{EXTENSION, OWNER_EXTENSION, PASSFILE_EXTENSION, ShortPath};
 use crate::app::files;
 
 /// The leftover kind for sockets.
-pub const KIND: &str = "socket";
+pub(crate) const KIND: &str = "socket";
 
 /// The id and socket of each lab that responds.
-pub fn list_reachable_labs(dir: &Path) -> Vec<(String, PathBuf)> {
+pub(crate) fn list_reachable_labs(dir: &Path) -> Vec<(String, PathBuf)> {
     list_lab_sockets(dir)
         .into_iter()
         .filter(|(_, path)| accepts_connections(path))
@@ -45,7 +45,7 @@ fn accepts_connections(path: &Path) -> bool {
 
 /// All sockets, each marked as alive or not. One that doesn't respond may belong to another machine's lab, so it counts
 /// as dead only if its owner file shows that.
-pub fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
+pub(crate) fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
     list_lab_sockets(dir)
         .into_iter()
         .filter_map(|(lab, path)| socket_as_leftover(&lab, &path))
@@ -76,7 +76,7 @@ fn socket_as_leftover(lab: &str, path: &Path) -> Option<Leftover> {
 }
 
 /// Removes a socket, unless a lab listens on it again.
-pub fn remove_stale_socket(leftover: &Leftover) -> io::Result<()> {
+pub(crate) fn remove_stale_socket(leftover: &Leftover) -> io::Result<()> {
     let path = Path::new(&leftover.id);
     if !leftover.alive && accepts_connections(path) {
         return Err(io::Error::other("it is in use again"));

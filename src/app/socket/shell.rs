@@ -18,7 +18,7 @@ use super::{PendingRequest, Reply, SocketResponse, json_line};
 
 /// Asks for a shell on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShellRequest {
+pub(crate) struct ShellRequest {
     pub node: NodeName,
     /// The program and its arguments; if empty, a shell that reads commands.
     #[serde(default)]
@@ -33,7 +33,7 @@ pub struct ShellRequest {
 
 /// Opens the shell if the command `shell` could run on that node now. The shell is sent to `opened`, and `request` is
 /// answered with its banner or with the error. Returns false if the lab refused it.
-pub fn open_requested_shell(
+pub(crate) fn open_requested_shell(
     lab: &Lab,
     context: &Arc<Context>,
     ShellRequest {

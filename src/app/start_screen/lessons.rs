@@ -20,7 +20,7 @@ pub(super) struct CourseStatus<'a> {
 
 impl CourseStatus<'_> {
     /// `files` are the course's lessons, in its order.
-    pub fn entries(&self, files: &[Scenario]) -> Vec<MenuEntry> {
+    pub(super) fn entries(&self, files: &[Scenario]) -> Vec<MenuEntry> {
         let lessons = self.course.lessons.iter().zip(files);
         lessons.map(|(lesson, file)| self.entry(lesson, file)).collect()
     }
@@ -63,7 +63,7 @@ impl CourseStatus<'_> {
         entry
     }
 
-    pub fn latest(&self) -> Option<Latest> {
+    pub(super) fn latest(&self) -> Option<Latest> {
         let latest = self.progress.latest.as_ref()?;
         let index = self
             .course
@@ -78,7 +78,7 @@ impl CourseStatus<'_> {
     }
 
     /// A sentence about the unplayed lesson that is due next. The list of lessons has the other due dates.
-    pub fn next_due_note(&self) -> Option<String> {
+    pub(super) fn next_due_note(&self) -> Option<String> {
         let now = jiff::Timestamp::now();
         let lessons = self.course.lessons.iter();
         let (number, due) = lessons

@@ -48,7 +48,7 @@ pub(super) fn built_in() -> impl Iterator<Item = MenuEntry> {
 }
 
 /// A menu of the built-in recordings, for a machine that has no others.
-pub fn built_in_menu() -> StartMenu {
+pub(crate) fn built_in_menu() -> StartMenu {
     StartMenu {
         machine: "You have no recordings yet, but these are built in.".to_owned(),
         page: Page::Recordings,
@@ -64,7 +64,7 @@ pub(super) struct Substitute {
 }
 
 impl Substitute {
-    pub fn for_lesson(number: &str) -> Option<Self> {
+    pub(super) fn for_lesson(number: &str) -> Option<Self> {
         let lesson = BUILT_IN.find(number)?.name.clone();
         let entry = MenuEntry::new(
             MenuTarget::Recording(lesson.clone()),
@@ -75,7 +75,7 @@ impl Substitute {
     }
 
     /// Lets the course continue with the next lesson. This one gets no tick.
-    pub fn move_past_lesson(self, course: &Course) {
+    pub(super) fn move_past_lesson(self, course: &Course) {
         let latest = LatestLesson {
             name: self.lesson,
             is_over: true,

@@ -26,7 +26,7 @@ static SHADE: Mutex<Option<Shade>> = Mutex::new(None);
 static REPLIED: Condvar = Condvar::new();
 
 /// Sends the query, once per process, and waits briefly for the reply. The terminal's input must already be being read.
-pub fn ask(tty: &mut Tty) {
+pub(super) fn ask(tty: &mut Tty) {
     // These print the query, or pass it on to terminals that may not be the user's.
     let term = std::env::var("TERM").unwrap_or_default();
     if term.is_empty()
@@ -50,7 +50,7 @@ pub fn ask(tty: &mut Tty) {
 }
 
 /// What the terminal has replied, if it has.
-pub fn reported_shade() -> Option<Shade> {
+pub(super) fn reported_shade() -> Option<Shade> {
     *lock_ignoring_poison(&SHADE)
 }
 
@@ -60,7 +60,7 @@ fn is_reply_due() -> bool {
 
 /// Removes the reply from the terminal's events. crossterm reports it as Alt-], some characters and a terminator.
 #[derive(Default)]
-pub struct ReplyFilter {
+pub(super) struct ReplyFilter {
     /// The events that may be the beginning of a reply.
     held: Vec<Event>,
     /// Their characters, without the first.
@@ -70,7 +70,7 @@ pub struct ReplyFilter {
 
 impl ReplyFilter {
     /// Returns the events that have turned out not to belong to a reply.
-    pub fn filter(&mut self, event: Event) -> Vec<Event> {
+    pub(super) fn filter(&mut self, event: Event) -> Vec<Event> {
         let Event::Key(KeyEvent { code, modifiers, .. }) = event else {
             return vec![event];
         };

@@ -16,7 +16,7 @@ pub(super) struct IdleTimer {
 }
 
 impl IdleTimer {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             active_at: Instant::now(),
             journal_entries: 0,
@@ -24,13 +24,13 @@ impl IdleTimer {
     }
 
     /// Starts the minute again, as after a key.
-    pub fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.active_at = Instant::now();
     }
 
     /// Whether the lab has neither measured anything nor changed its state for a minute. The journal reports each
     /// change of state.
-    pub fn has_expired(&mut self, lab: &Lab) -> bool {
+    pub(super) fn has_expired(&mut self, lab: &Lab) -> bool {
         let journal = &lab.shared.journal;
         // An overload is no change in the lab, and waking up would only add to it.
         let has_changed = journal

@@ -30,7 +30,7 @@ const PASTE_CHUNK_GAP: Duration = Duration::from_millis(100);
 const ESCAPE_TIMEOUT: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InputEvent {
+pub(crate) enum InputEvent {
     /// An event as crossterm reports it.
     Event(Event),
     /// Printable keys that came at once, like pasted text.
@@ -47,13 +47,13 @@ static UNREAD: InputQueue = InputQueue {
 };
 
 /// Terminal events, read eagerly so that the time between two keys is known even if the screen polls late.
-pub struct InputReader {
+pub(crate) struct InputReader {
     _reads: DropGuard,
 }
 
 impl InputReader {
     /// Starts reading; resize events are seen from now on.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
         lock_ignoring_poison(&UNREAD.typed).retain(io::Result::is_ok);
         let stop = CancellationToken::new();
@@ -71,7 +71,7 @@ impl InputReader {
     }
 
     /// The next event; None when the terminal can't be read. Cancel safe: nothing is lost.
-    pub async fn next_event(&mut self) -> Option<InputEvent> {
+    pub(crate) async fn next_event(&mut self) -> Option<InputEvent> {
         UNREAD.next_event().await
     }
 }

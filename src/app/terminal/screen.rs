@@ -34,7 +34,7 @@ use crate::cli::{EarlyExit, GlobalOptions, ThemeChoice, exit};
 const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
 
 /// The terminal is restored on drop, also after a panic.
-pub struct Screen {
+pub(crate) struct Screen {
     pub view: View,
     pub shells: Shells,
     terminal: Terminal<CrosstermBackend<BufWriter<Tty>>>,
@@ -51,7 +51,7 @@ pub struct Screen {
 }
 
 impl Screen {
-    pub fn enter(common: &GlobalOptions) -> Result<Self> {
+    pub(crate) fn enter(common: &GlobalOptions) -> Result<Self> {
         // Under NO_COLOR crossterm drops bold and reverse too; the screen omits its colours itself.
         crossterm::style::force_color_output(true);
         let mut tty = Tty::open().wrap_err("can't open the terminal")?;
@@ -88,7 +88,7 @@ impl Screen {
     }
 
     /// The user's next input. Cancel safe.
-    pub async fn next_input_or_shutdown(&mut self, shutdown: &mut ShutdownSignal) -> Result<KeyInput> {
+    pub(crate) async fn next_input_or_shutdown(&mut self, shutdown: &mut ShutdownSignal) -> Result<KeyInput> {
         signals::run_until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, shutdown).await
     }
 
@@ -159,14 +159,14 @@ impl Screen {
     }
 
     /// Redraws everything. Avoids ratatui's `clear`, which queries the cursor position: a lost reply would end the lab.
-    pub fn redraw(&mut self) -> io::Result<()> {
+    pub(crate) fn redraw(&mut self) -> io::Result<()> {
         let (width, height) = self.size();
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
 
     /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::next_input_or_shutdown`]
     /// then signals when to draw again.
-    pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
+    pub(crate) fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
         if self.needs_background
             && let Some(shade) = background::reported_shade()
         {
@@ -181,14 +181,14 @@ impl Screen {
         Ok(())
     }
 
-    pub fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
+    pub(crate) fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
         self.view.sync_with_lesson(lab);
         self.shells.sync_with_layout(lab, &mut self.view);
         self.draw(|frame, view| replab_ui::render(frame, lab, view))
     }
 
     /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
-    pub fn handle_key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
+    pub(crate) fn handle_key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
         // A frame that was skipped for a slow terminal arrives here too, as a resize.
         if matches!(input, KeyInput::Key(_)) {
             panics::inject_if_requested("key");
@@ -219,7 +219,7 @@ impl Screen {
         KeyInput::Resized(width, height)
     }
 
-    pub fn size(&self) -> (u16, u16) {
+    pub(crate) fn size(&self) -> (u16, u16) {
         self.terminal.size().map_or((80, 24), |s| (s.width, s.height))
     }
 }

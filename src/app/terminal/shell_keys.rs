@@ -8,11 +8,11 @@ use replab_ui::panels::shell::{ExpectedKey, ShellScreen};
 use crate::app::terminal::inputs::InputEvent;
 
 /// The value of `TERM` in the pane. That of xterm promises sequences that the emulator lacks.
-pub const TERM: &str = "screen-256color";
+pub(super) const TERM: &str = "screen-256color";
 
 /// The meaning of an input in the pane.
 #[derive(Debug, PartialEq, Eq)]
-pub enum ShellInput {
+pub(super) enum ShellInput {
     /// Bytes for the shell.
     Send(Vec<u8>),
     /// Give the keys back to the lab.
@@ -28,7 +28,7 @@ pub enum ShellInput {
 }
 
 /// None for the mouse and for resizing, which the lab handles.
-pub fn interpret(input: &InputEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<ShellInput> {
+pub(super) fn interpret(input: &InputEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<ShellInput> {
     let terminal = shell.terminal();
     let as_typed = |text: &str| text.replace("\r\n", "\r").replace('\n', "\r");
     let text = match input {

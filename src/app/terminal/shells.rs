@@ -26,7 +26,7 @@ const OUTPUT_QUEUE: usize = 8;
 const INPUT_QUEUE: usize = 4_096;
 
 /// Where an input went while a shell had the keys.
-pub enum Routed {
+pub(crate) enum Routed {
     ToShell,
     /// The lab is to handle this key.
     ToLab(Key),
@@ -45,7 +45,7 @@ struct RunningShell {
 }
 
 /// The running shells of one screen. They end with it.
-pub struct Shells {
+pub(crate) struct Shells {
     running: BTreeMap<NodeName, RunningShell>,
     events_tx: mpsc::Sender<(NodeName, ShellEvent)>,
     events: mpsc::Receiver<(NodeName, ShellEvent)>,
@@ -67,7 +67,7 @@ impl Default for Shells {
 
 impl Shells {
     /// Gives the keys to this node's shell, and starts it unless it is running. If it can't start, the pane says why.
-    pub fn enter(&mut self, lab_id: &str, node: NodeName, lab: &Lab, view: &mut View) {
+    pub(crate) fn enter(&mut self, lab_id: &str, node: NodeName, lab: &Lab, view: &mut View) {
         if let Some(group) = lab.group_index_of_node(&node) {
             view.group = group;
             view.node = Some(node.clone());
@@ -129,7 +129,7 @@ impl Shells {
     }
 
     /// Before a frame: fits the focused shell to its pane, and scrolls the lesson as asked.
-    pub fn sync_with_layout(&mut self, lab: &Lab, view: &mut View) {
+    pub(crate) fn sync_with_layout(&mut self, lab: &Lab, view: &mut View) {
         if self.lesson_scroll != 0 {
             view.scroll_lesson(lab, std::mem::take(&mut self.lesson_scroll));
         }
@@ -162,7 +162,7 @@ impl Shells {
 
     /// Passes an input to the shell that has the keys. None if no shell has them, or if the input is the mouse or a
     /// resize.
-    pub fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> Option<Routed> {
+    pub(crate) fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> Option<Routed> {
         let focused = view.focused_shell()?;
         let input = shell_keys::interpret(input, focused, view.shell.expected_key)?;
         let node = focused.node.clone();
@@ -206,7 +206,7 @@ impl Shells {
     }
 
     /// Waits for output or for the end of a shell, and puts it into the view. Cancel safe.
-    pub async fn update_view(&mut self, view: &mut View) {
+    pub(crate) async fn update_view(&mut self, view: &mut View) {
         let Some((node, event)) = self.events.recv().await else {
             return;
         };

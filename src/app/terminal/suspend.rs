@@ -17,7 +17,7 @@ static WATCHER: Once = Once::new();
 
 /// What a screen must do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobEvent {
+pub(crate) enum JobEvent {
     /// Restore the terminal, then call [`suspend_process`].
     Stop,
     /// Set the terminal up again.
@@ -25,14 +25,14 @@ pub enum JobEvent {
 }
 
 /// The signals of job control, while a screen has the terminal.
-pub struct JobControl {
+pub(crate) struct JobControl {
     stop: SignalListener,
     cont: SignalListener,
 }
 
 impl JobControl {
     /// Marks the terminal as owned by a screen. Must be called inside a tokio runtime.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         SCREEN_ACTIVE.store(true, Ordering::SeqCst);
         WATCHER.call_once(|| {
             tokio::spawn(handle_sigtstp_without_screen());
@@ -44,7 +44,7 @@ impl JobControl {
     }
 
     /// The next signal. Cancel safe.
-    pub async fn next_signal(&mut self) -> JobEvent {
+    pub(crate) async fn next_signal(&mut self) -> JobEvent {
         tokio::select! {
             () = self.stop.wait_for_signal() => JobEvent::Stop,
             () = self.cont.wait_for_signal() => JobEvent::Continue,
@@ -71,7 +71,7 @@ async fn handle_sigtstp_without_screen() {
 
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it
 /// can't, if so.
-pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
+pub(crate) fn suspend_process_group() -> io::Result<Option<&'static str>> {
     if !shell_can_resume_job() {
         return Ok(Some(
             "replab can't be suspended here: there is no parent shell to resume it",
@@ -83,7 +83,7 @@ pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
 
 /// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't
 /// handle SIGTSTP.
-pub fn suspend_process() -> io::Result<()> {
+pub(crate) fn suspend_process() -> io::Result<()> {
     if shell_can_resume_job() {
         Ok(kill_process(getpid(), Signal::STOP)?)
     } else {
@@ -94,7 +94,7 @@ pub fn suspend_process() -> io::Result<()> {
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a
 /// process group without one orphaned: that of `xterm -e replab`, or of the first process of a container. Only this
 /// process's own ancestors are checked.
-pub fn shell_can_resume_job() -> bool {
+pub(crate) fn shell_can_resume_job() -> bool {
     Parentage::of_current_process().is_none_or(|me| has_job_control_ancestor(me, Parentage::of_pid))
 }
 

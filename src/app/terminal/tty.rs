@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Timespec = Timespec {
 
 /// The terminal's output. Clones write to the same terminal, in order.
 #[derive(Clone, Debug)]
-pub struct Tty(Arc<TtyShared>);
+pub(crate) struct Tty(Arc<TtyShared>);
 
 #[derive(Debug)]
 struct TtyShared {
@@ -50,7 +50,7 @@ struct OutputQueue {
 
 impl Tty {
     /// Opens the terminal of standard output.
-    pub fn open() -> io::Result<Self> {
+    pub(crate) fn open() -> io::Result<Self> {
         let queue = Mutex::default();
         let changed = Condvar::new();
         let written = Notify::new();
@@ -68,7 +68,7 @@ impl Tty {
     }
 
     /// Whether the terminal has accepted everything; an error if it is gone.
-    pub fn is_output_drained(&self) -> io::Result<bool> {
+    pub(crate) fn is_output_drained(&self) -> io::Result<bool> {
         let queue = lock_ignoring_poison(&self.0.queue);
         match queue.error {
             Some(kind) => Err(kind.into()),
@@ -77,14 +77,14 @@ impl Tty {
     }
 
     /// Waits until the terminal has accepted everything, or is gone.
-    pub async fn wait_until_drained(&self) {
+    pub(crate) async fn wait_until_drained(&self) {
         while matches!(self.is_output_drained(), Ok(false)) {
             self.0.written.notified().await;
         }
     }
 
     /// Waits until the terminal has been closed. A program that `su -c` has started gets no SIGHUP when that happens.
-    pub async fn wait_for_hangup(&self) {
+    pub(crate) async fn wait_for_hangup(&self) {
         loop {
             tokio::time::sleep(HANGUP_CHECK_INTERVAL).await;
             if !isatty(&self.0.file) {
@@ -94,7 +94,7 @@ impl Tty {
     }
 
     /// Writes `last` and waits for it. If the terminal doesn't read, older output is dropped to free buffer space.
-    pub fn write_final_bytes(&self, last: &[u8]) {
+    pub(crate) fn write_final_bytes(&self, last: &[u8]) {
         self.0.enqueue(last);
         if self.0.drain_with_timeout() {
             return;
@@ -107,7 +107,7 @@ impl Tty {
     }
 
     /// Ends the thread. Later output is dropped.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         lock_ignoring_poison(&self.0.queue).closed = true;
         self.0.changed.notify_all();
     }
@@ -183,7 +183,7 @@ impl TtyShared {
 
 /// Some CI systems have a terminal of 0 by 0. So does Docker before 23, but it sets the size shortly after the program
 /// starts.
-pub fn terminal_has_nonzero_size() -> bool {
+pub(crate) fn terminal_has_nonzero_size() -> bool {
     for _ in 0..20 {
         if crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0) {
             return true;

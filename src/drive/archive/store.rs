@@ -23,13 +23,13 @@ const ERROR_PAUSE: Duration = Duration::from_secs(10);
 /// After this time another node is asked.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time for a script that moves or creates one file in the store.
-pub const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A backup that didn't change between two listings is measured again after this time.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The lab's side of its store.
 #[derive(Debug, Default)]
-pub struct StoreWatch {
+pub(crate) struct StoreWatch {
     /// Set by whatever may write to the store. Until then it isn't listed.
     pub(crate) is_used: Arc<AtomicBool>,
     /// Whether the model wants it marked as full.
@@ -84,7 +84,7 @@ pub fn watch_store(lab: &Arc<Context>) {
 
 /// Lists the store now, and notifies the model if it has changed. Returns the node that was asked; fails if none
 /// answers.
-pub async fn refresh(lab: &Context) -> Result<(NodeName, StoreListing)> {
+pub(crate) async fn refresh(lab: &Context) -> Result<(NodeName, StoreListing)> {
     lab.use_store();
     let mut known = lab.cluster.store.known.lock().await;
     let store = lab.runtime.store_path();
@@ -145,7 +145,7 @@ fn wake_archivers(lab: &Context) {
 }
 
 /// Empties the store of a lab without nodes.
-pub async fn empty(lab: &Context) -> Result<()> {
+pub(crate) async fn empty(lab: &Context) -> Result<()> {
     let mut known = lab.cluster.store.known.lock().await;
     lab.runtime.empty_store().await?;
     lab.set_store_full(false);

@@ -8,7 +8,7 @@ use crate::compare::query_with_local_commit;
 use crate::{Context, Result, link};
 
 /// Undoes, on a primary that has started, what a comparison left there when the server died.
-pub async fn undo_comparison_after_restart(lab: &Context, node: &NodeName) {
+pub(crate) async fn undo_comparison_after_restart(lab: &Context, node: &NodeName) {
     let was_interrupted_here = lock_ignoring_poison(&lab.comparison)
         .as_ref()
         .is_some_and(|(_, bench)| bench.primary == *node);
@@ -19,7 +19,7 @@ pub async fn undo_comparison_after_restart(lab: &Context, node: &NodeName) {
 
 /// Undoes what a comparison has changed: links, CPU limits, the rule, the table. If that fails because the primary is
 /// down, the comparison stays pending for [`undo_comparison_after_restart`].
-pub async fn undo_pending_comparison(lab: &Context) -> Result<()> {
+pub(crate) async fn undo_pending_comparison(lab: &Context) -> Result<()> {
     let Some((subject, bench)) = lock_ignoring_poison(&lab.comparison).take() else {
         return Ok(());
     };

@@ -15,25 +15,25 @@ use crate::Result;
 
 /// What a client repeats: a statement with two parameters, and their values in its n-th run.
 #[derive(Clone, Copy)]
-pub struct BenchStatement {
+pub(super) struct BenchStatement {
     pub text: &'static str,
     /// Makes the parameters from the client's number and the number of the run.
     pub params: fn(i32, i32) -> [i32; 2],
 }
 
 /// Writes a row with the client's number and the run's.
-pub const WRITE: BenchStatement = BenchStatement {
+pub(super) const WRITE: BenchStatement = BenchStatement {
     text: compare::INSERT,
     params: |client, run| [client, run],
 };
 /// Reads that row.
-pub const READ_BACK: BenchStatement = BenchStatement {
+pub(super) const READ_BACK: BenchStatement = BenchStatement {
     text: compare::READ_BACK,
     params: |client, run| [client, run],
 };
 
 /// A client and the latency of each completed statement.
-pub struct BenchClient {
+pub(super) struct BenchClient {
     pub number: i32,
     driver: Driver,
     statement: Statement,
@@ -42,7 +42,7 @@ pub struct BenchClient {
 }
 
 /// The throughput and the latency of some clients.
-pub struct LoadMetrics {
+pub(super) struct LoadMetrics {
     pub per_second: f64,
     /// The median latency, in milliseconds.
     pub median: f64,
@@ -52,7 +52,7 @@ pub struct LoadMetrics {
 
 impl BenchClient {
     /// Logs in and prepares the statement. `commit_level` is the session's `synchronous_commit`.
-    pub async fn open(
+    pub(super) async fn open(
         address: SocketAddr,
         password: &Secret,
         commit_level: &str,
@@ -71,7 +71,7 @@ impl BenchClient {
     }
 
     /// Runs the statement once. Returns the number of rows that it returned or changed.
-    pub async fn run_once(&self) -> Result<u64> {
+    pub(super) async fn run_once(&self) -> Result<u64> {
         let numbers = (self.job.params)(self.number, self.last_completed_run() + 1);
         let started = Instant::now();
         let rows = self.driver.execute(&self.statement, numbers).await?;
@@ -80,7 +80,7 @@ impl BenchClient {
     }
 
     /// The last run that completed; 0 before the first.
-    pub fn last_completed_run(&self) -> i32 {
+    pub(super) fn last_completed_run(&self) -> i32 {
         lock_ignoring_poison(&self.latencies).len() as i32
     }
 
@@ -92,12 +92,12 @@ impl BenchClient {
 }
 
 /// Runs all clients at once for `length`. Statements that are still in flight at the end are abandoned.
-pub async fn run_load(clients: &[BenchClient], length: Duration) -> Result<LoadMetrics> {
+pub(super) async fn run_load(clients: &[BenchClient], length: Duration) -> Result<LoadMetrics> {
     run_load_then(clients, length, || ()).await
 }
 
 /// Like [`run_load`], but calls `on_time_up` at the end, before any further response is read.
-pub async fn run_load_then(
+pub(super) async fn run_load_then(
     clients: &[BenchClient],
     length: Duration,
     on_time_up: impl FnOnce(),

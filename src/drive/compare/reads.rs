@@ -26,7 +26,7 @@ const READ: BenchStatement = BenchStatement {
     params: |_, run| [run % 7, 0],
 };
 
-pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+pub(super) async fn measure_read_scaling(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let lab = comparing.lab;
     let bench = comparing.bench;
     comparing.run_and_show_sql(&bench.primary, compare::FILL).await?;

@@ -27,7 +27,7 @@ struct RegionServer {
     is_primary: bool,
 }
 
-pub async fn run_region_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+pub(super) async fn run_region_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let regions = comparing.lab.network_conditions().regions.clone();
     let servers = list_region_servers(comparing.lab, &regions).await;
 

@@ -75,7 +75,7 @@ const CANDIDATES: [RuleCandidate; 7] = [
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+pub(super) async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let ComparisonRun { lab, bench, .. } = *comparing;
     query_with_local_commit(lab, &bench.primary, &[compare::INDEX]).await?;
     let peers = find_subscribing_primaries(lab, &bench.primary).await;

@@ -26,7 +26,7 @@ struct MethodMeasurement {
     bytes: u64,
 }
 
-pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+pub(super) async fn run_statement_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     comparing.add_note(
         "Each method has its own connection. Commits don't wait for a standby. Expected: round trips × \
         80 ms, plus the time on the server's own machine.",

@@ -31,7 +31,7 @@ const CLIENT_IDS_PER_TRIAL: i32 = 20;
 type LastWrites = BTreeMap<i32, i32>;
 
 /// A server that receives the writes.
-pub struct Replica {
+pub(super) struct Replica {
     pub node: NodeName,
     /// The `application_name` of its connection, as `pg_stat_replication` on the primary shows it.
     pub sender: String,
@@ -47,7 +47,7 @@ struct RuleTrial<'a> {
 
 /// Measures the rule that is in force. Each trial needs its own `trial_number`, which keeps its rows apart from those
 /// of other trials.
-pub async fn measure_sync_rule(
+pub(super) async fn measure_sync_rule(
     comparing: &ComparisonRun<'_>,
     replicas: &[Replica],
     trial_number: usize,

@@ -12,7 +12,7 @@ const ROWS: f64 = 1_000.0;
 const SLOT: &str = "replab_compared";
 const CASES: [(&str, &str); 2] = [("after_checkpoint", "after a checkpoint"), ("again", "the same again")];
 
-pub async fn measure_wal_volume(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+pub(super) async fn measure_wal_volume(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let lab = comparing.lab;
     let bench = comparing.bench;
     let control = lab.control_connection(&bench.primary)?;

@@ -14,7 +14,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits for as long as the archiver's backlog shrinks. Fails if the archiver hangs.
-pub async fn wait_for_backlog(lab: &Context, primary: &NodeName) -> Result<()> {
+pub(crate) async fn wait_for_backlog(lab: &Context, primary: &NodeName) -> Result<()> {
     let control = lab.control_connection(primary)?;
     let patient_control = control.with_long_timeout();
     let mut backlog = u64::MAX;

@@ -23,7 +23,7 @@ const LOCAL_REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `only_count_responders` it matters only which standbys answer, so they are asked at once.
-pub async fn fence_and_poll_positions(
+pub(crate) async fn fence_and_poll_positions(
     op: &Operation,
     standbys: &[NodeName],
     fence: Option<&NodeName>,

@@ -26,7 +26,7 @@ const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 const RULE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the `promote` command: it promotes one node, and does nothing for the others.
-pub async fn promote_manually(op: &Operation, node: &NodeName) -> ActionResult {
+pub(crate) async fn promote_manually(op: &Operation, node: &NodeName) -> ActionResult {
     let control = op.lab.control_connection(node)?;
     let before = control.sample().await?;
     op.run_and_show_sql(node, sql::PROMOTE).await?;
@@ -48,7 +48,7 @@ pub async fn promote_manually(op: &Operation, node: &NodeName) -> ActionResult {
 
 /// Promotes a standby, and reports when it accepts writes. The rule is set first: else it would acknowledge writes that
 /// no standby has.
-pub async fn promote(
+pub(crate) async fn promote(
     op: &Operation,
     node: &NodeName,
     rule: Option<&SyncRule>,
@@ -94,13 +94,13 @@ pub async fn promote(
 }
 
 /// Reports that a node accepts writes.
-pub async fn report_writable(op: &Operation, node: &NodeName) {
+pub(crate) async fn report_writable(op: &Operation, node: &NodeName) {
     op.report_progress(Milestone::Open(node.clone())).await;
     detach_from_upstream(&op.lab, node);
 }
 
 /// Reports the unlogged tables of a node that was just promoted: they are all empty (manual, CREATE TABLE, UNLOGGED).
-pub async fn report_unlogged_tables(op: &Operation, node: &NodeName, control: &Control) {
+pub(crate) async fn report_unlogged_tables(op: &Operation, node: &NodeName, control: &Control) {
     let tables = control
         .with_long_timeout()
         .unlogged_tables()

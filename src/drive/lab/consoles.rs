@@ -28,7 +28,7 @@ const SESSION_STATEMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The persistent sessions.
 #[derive(Debug, Default)]
-pub struct Consoles {
+pub(crate) struct Consoles {
     open: BTreeMap<NodeName, mpsc::Sender<StatementRequest>>,
     /// Sessions that ended while idle, until their next statement: the node, and why.
     ended: BTreeMap<NodeName, (NodeName, ControlError)>,
@@ -41,7 +41,7 @@ type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
 
 /// Runs SQL on a new connection, or in the persistent session that it names. With `opens_session` that session doesn't
 /// exist yet, and is opened now.
-pub async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rights: SqlRights) -> ActionResult {
+pub(crate) async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rights: SqlRights) -> ActionResult {
     let lab = &op.lab;
     let Sql { node, session, text } = sql;
     op.steps.record_sql(node, text);
@@ -99,7 +99,7 @@ fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> 
 }
 
 /// Lets this statement open a new session, if the server has ended its old one.
-pub fn forget_session_end(lab: &Context, sql: &Sql) {
+pub(crate) fn forget_session_end(lab: &Context, sql: &Sql) {
     if let Some(session) = &sql.session {
         lock_ignoring_poison(&lab.consoles).ended.remove(session);
     }
@@ -260,7 +260,7 @@ pub fn close_all_sessions(lab: &Context) {
     std::mem::take(&mut *lock_ignoring_poison(&lab.consoles)).end.cancel();
 }
 
-pub fn to_sql_result(answer: QueryResponse) -> SqlResult {
+pub(crate) fn to_sql_result(answer: QueryResponse) -> SqlResult {
     let mut result = SqlResult::default();
     for message in answer.messages {
         match message {

@@ -36,7 +36,7 @@ const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// standby is just replaying the new passwords.
 const SLOW_START: Duration = Duration::from_secs(8);
 
-pub struct Startup<'a> {
+pub(super) struct Startup<'a> {
     lab: &'a Context,
     topology: &'a Topology,
     pub standbys: Vec<&'a NodePlan>,
@@ -53,7 +53,7 @@ pub struct Startup<'a> {
 
 impl<'a> Startup<'a> {
     /// Fails if the upstreams form a cycle.
-    pub fn new(lab: &'a Context, topology: &'a Topology) -> Result<Self> {
+    pub(super) fn new(lab: &'a Context, topology: &'a Topology) -> Result<Self> {
         let (standbys, primaries): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|plan| plan.upstream.is_some());
 
         // Walk down from the primaries, one level of cascading at a time. A standby that is never reached is in a
@@ -92,7 +92,7 @@ impl<'a> Startup<'a> {
     }
 
     /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
-    pub async fn bring_up_primary(&self, plan: &NodePlan) -> Result<u64> {
+    pub(super) async fn bring_up_primary(&self, plan: &NodePlan) -> Result<u64> {
         let lab = self.lab;
         let primary = &plan.name;
         lab.show_node_activity(primary, "copying the template").await;
@@ -132,7 +132,7 @@ impl<'a> Startup<'a> {
 
     /// Starts a standby, and waits until all its own standbys stream. Its upstream checks that the standby itself
     /// streams.
-    pub async fn bring_up_standby(&self, plan: &NodePlan) -> Result<()> {
+    pub(super) async fn bring_up_standby(&self, plan: &NodePlan) -> Result<()> {
         let lab = self.lab;
         let name = &plan.name;
         let Some(upstream) = &plan.upstream else { return Ok(()) };

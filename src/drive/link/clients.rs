@@ -13,7 +13,7 @@ use crate::workload::ClientConfig;
 use crate::{Operation, Result};
 
 /// Creates the relays that clients need after a change of faults, and removes those that they don't need any more.
-pub async fn update_client_relays(op: &Operation) -> Result<()> {
+pub(crate) async fn update_client_relays(op: &Operation) -> Result<()> {
     let lab = &op.lab;
     lab.apply_faults_to_endpoints();
     let mut configs = lab.clients.configs.lock().await;

@@ -106,7 +106,7 @@ async fn check_links(lab: &Context, activities: &mut BTreeMap<LinkEnds, LinkActi
 
 /// Whether a standby has been trying for a while to connect to its relay. One that doesn't try says nothing about
 /// firewalls.
-pub async fn is_connecting_to_relay(lab: &Context, standby: &NodeName, upstream: &NodeName) -> bool {
+pub(crate) async fn is_connecting_to_relay(lab: &Context, standby: &NodeName, upstream: &NodeName) -> bool {
     let Some(port) = find_link_between(lab, standby, upstream).map(|link| link.relay.port()) else {
         return false;
     };

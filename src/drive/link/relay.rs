@@ -13,11 +13,11 @@ use tokio::sync::{OnceCell, watch};
 use crate::Result;
 
 /// The end that connects, and the end that it connects to.
-pub type LinkEnds = (LinkEnd, LinkEnd);
+pub(crate) type LinkEnds = (LinkEnd, LinkEnd);
 
 /// A relay, and the channel that gives it its upstream's address.
 #[derive(Debug)]
-pub struct Link {
+pub(crate) struct Link {
     pub relay: Relay,
     upstream: watch::Sender<Option<DialTarget>>,
     needs_tcp: bool,
@@ -26,7 +26,7 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn start(site: impl Into<RelaySite>) -> Result<Self> {
+    pub(crate) fn start(site: impl Into<RelaySite>) -> Result<Self> {
         let (upstream, address) = watch::channel(None);
         Ok(Self {
             relay: Relay::listen_at(site, address)?,
@@ -37,13 +37,13 @@ impl Link {
     }
 
     /// A relay for clients, at any port of this machine.
-    pub fn start_on_localhost() -> Result<Self> {
+    pub(crate) fn start_on_localhost() -> Result<Self> {
         Self::start(ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()))
     }
 
     /// A relay from one node to another. It never uses a Unix socket, so that the `host` lines of the upstream's
     /// `pg_hba.conf` apply, as they do between real servers.
-    pub fn start_between_nodes(site: RelaySite) -> Result<Self> {
+    pub(crate) fn start_between_nodes(site: RelaySite) -> Result<Self> {
         Ok(Self {
             needs_tcp: true,
             ..Self::start(site)?
@@ -51,32 +51,32 @@ impl Link {
     }
 
     /// Waits until nodes can connect to the relay. A new port may take seconds to reach an engine in a virtual machine.
-    pub async fn wait_until_reachable(&self, runtime: &AnyRuntime) -> Result<()> {
+    pub(crate) async fn wait_until_reachable(&self, runtime: &AnyRuntime) -> Result<()> {
         if self.relay.stats().opened == 0 {
             self.reachable.get_or_try_init(|| runtime.wait_for_new_relays()).await?;
         }
         Ok(())
     }
 
-    pub fn set_target(&self, address: DialTarget) {
+    pub(crate) fn set_target(&self, address: DialTarget) {
         let address = if self.needs_tcp { address.into_tcp() } else { address };
         self.upstream
             .send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
 
     /// Like [`Self::set_target`], but only if the link already had an address: until then it forwards nothing.
-    pub fn update_target_if_set(&self, address: DialTarget) {
+    pub(crate) fn update_target_if_set(&self, address: DialTarget) {
         if self.has_target() {
             self.set_target(address);
         }
     }
 
-    pub fn has_target(&self) -> bool {
+    pub(crate) fn has_target(&self) -> bool {
         self.upstream.borrow().is_some()
     }
 
     /// Sets this round trip between the two ends, in microseconds, and no fault.
-    pub fn set_round_trip(&self, round_trip_us: u64) {
+    pub(crate) fn set_round_trip(&self, round_trip_us: u64) {
         let one_way = DirectionFaults {
             slow: LinkDelay::new(round_trip_us / 2, 0),
             ..DirectionFaults::default()
@@ -88,7 +88,7 @@ impl Link {
     }
 
     /// Applies the faults of its pair and the distance between its ends; true where that changes anything.
-    pub fn apply_network_conditions(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
+    pub(crate) fn apply_network_conditions(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
         let direction = |from: &LinkEnd, to: &LinkEnd| {
             conditions
                 .regions
@@ -104,7 +104,7 @@ impl Link {
         differs
     }
 
-    pub fn traffic(&self, (from, to): LinkEnds) -> Traffic {
+    pub(crate) fn traffic(&self, (from, to): LinkEnds) -> Traffic {
         let RelayStats {
             up,
             down,
@@ -128,7 +128,7 @@ impl Link {
 
 /// The active faults, the action that set them, and the regions of nodes and clients.
 #[derive(Clone, Debug, Default)]
-pub struct NetworkConditions {
+pub(crate) struct NetworkConditions {
     pub faults: Links,
     pub set_by: Option<OpId>,
     pub regions: Regions,
@@ -136,7 +136,7 @@ pub struct NetworkConditions {
 
 impl NetworkConditions {
     /// The conditions as they would be if the clients of `node` were in `region`.
-    pub fn with_clients_in_region(&self, region: &RegionName, node: &NodeName) -> Self {
+    pub(crate) fn with_clients_in_region(&self, region: &RegionName, node: &NodeName) -> Self {
         let mut moved = self.clone();
         moved.regions.move_clients(node, region);
         let directions = [
@@ -168,7 +168,7 @@ impl NetworkConditions {
     }
 
     /// Whether there is a fault or a distance between two ends.
-    pub fn has_fault_or_distance(&self, (a, b): &LinkEnds) -> bool {
+    pub(crate) fn has_fault_or_distance(&self, (a, b): &LinkEnds) -> bool {
         self.faults.has_fault(a, b) || self.regions.distance_between(a, b).is_some()
     }
 }

@@ -64,7 +64,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const QUIET_PERIOD: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy)]
-pub struct Rejoin<'a> {
+pub(crate) struct Rejoin<'a> {
     pub node: &'a NodeName,
     /// The node that it will follow.
     pub source: &'a NodeName,
@@ -92,7 +92,7 @@ struct RejoinRun<'a> {
     other_slots: OnceLock<Vec<String>>,
 }
 
-pub async fn rejoin(op: &Operation, request: Rejoin<'_>) -> ActionResult {
+pub(crate) async fn rejoin(op: &Operation, request: Rejoin<'_>) -> ActionResult {
     let done = run_rejoin(op, request).await;
     op.lab.show_node_activity(request.node, "").await;
     let done = done?;
@@ -102,7 +102,7 @@ pub async fn rejoin(op: &Operation, request: Rejoin<'_>) -> ActionResult {
 }
 
 /// Makes a cleanly stopped primary follow its successor, which has everything, without a rewind.
-pub async fn follow_without_rewind(op: &Operation, node: &NodeName, source: &NodeName) -> Result<()> {
+pub(crate) async fn follow_without_rewind(op: &Operation, node: &NodeName, source: &NodeName) -> Result<()> {
     let histories = HistoryPair::default();
     let stored = read_stored_state(&op.lab, node).await?;
     let run = RejoinRun::new(op, node, source, &histories, stored).await?;

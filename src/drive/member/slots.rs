@@ -12,7 +12,7 @@ use crate::{Context, Result};
 
 /// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL created
 /// them.
-pub fn lab_and_foreign_slot_names(lab: &Context, sample: &Sample) -> (Vec<String>, Vec<String>) {
+pub(super) fn lab_and_foreign_slot_names(lab: &Context, sample: &Sample) -> (Vec<String>, Vec<String>) {
     let lab_slots = lock_ignoring_poison(&lab.cluster.own_slots);
     let names = sample
         .slots
@@ -24,7 +24,7 @@ pub fn lab_and_foreign_slot_names(lab: &Context, sample: &Sample) -> (Vec<String
 
 /// Drops slots of standbys that no longer follow `node`: they would keep WAL for ever. Reports what became of the slots
 /// of other programs. `earlier_foreign_slots` are those that were there before the node's data was changed.
-pub async fn drop_stale_standby_slots(
+pub(super) async fn drop_stale_standby_slots(
     lab: &Context,
     node: &NodeName,
     source: &NodeName,

@@ -16,16 +16,16 @@ use crate::polling::{POLL_INTERVAL, poll_until_true};
 use crate::subscriptions::failover;
 use crate::{Context, Failure, Operation, Result, link, stream_errors};
 
-pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A standby that doesn't stream yet is asked at this interval whether its replay is held.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CONNINFO: &str = "primary_conninfo";
 const SLOT_NAME: &str = "primary_slot_name";
-pub const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
+pub(crate) const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 /// While starting, a standby that finds its upstream not ready tries again after this long.
 const STARTUP_RETRY_INTERVAL: &str = "20ms";
 /// The SQLSTATE for a slot that something is connected to.
-pub const OBJECT_IN_USE: &str = "55006";
+pub(crate) const OBJECT_IN_USE: &str = "55006";
 const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// If a new standby accepts no connections for so long, a transaction may be the cause. After [`BLOCKED_TIMEOUT`] the
 /// lab gives up.
@@ -33,10 +33,10 @@ const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Settings that were changed on a server, with their new values.
-pub type Changes = Vec<(&'static str, String)>;
+pub(crate) type Changes = Vec<(&'static str, String)>;
 
 /// The files of a standby that is about to start. `node_settings` are the settings of this server alone.
-pub fn build_config_files(
+pub(crate) fn build_config_files(
     lab: &Context,
     node: &NodeName,
     upstream: &Upstream,
@@ -56,14 +56,14 @@ pub fn build_config_files(
 
 /// The settings that a node needs to be a standby of `source`, whose files it may get: its own ones, with limits as
 /// high as the source's, and without a recovery target of either.
-pub async fn settings_to_follow(lab: &Context, source: &NodeName, own: Vec<Setting>) -> Result<Vec<Setting>> {
+pub(crate) async fn settings_to_follow(lab: &Context, source: &NodeName, own: Vec<Setting>) -> Result<Vec<Setting>> {
     let control = lab.control_connection(source)?;
     let (limits, target) = tokio::try_join!(control.altered_limit_settings(), control.recovery_target_settings())?;
     Ok(conf::settings_for_standby(conf::raise_limits_to(own, &limits), &target))
 }
 
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
-pub async fn run_postgres_program(op: &Operation, node: &NodeName, job: &NodeJob) -> Result<()> {
+pub(crate) async fn run_postgres_program(op: &Operation, node: &NodeName, job: &NodeJob) -> Result<()> {
     op.steps.record_program_run(node, job);
     let done = op.lab.runtime.run(node, job).await?;
     if done.code == Some(0) {
@@ -78,7 +78,7 @@ pub async fn run_postgres_program(op: &Operation, node: &NodeName, job: &NodeJob
 /// Points a standby to an upstream; returns the settings that this changed. It keeps its `application_name`, which a
 /// rule may list. The lab's slots have one name on every upstream, so `primary_slot_name` changes only on a standby
 /// that was set up by hand.
-pub async fn set_primary_conninfo(lab: &Context, standby: &NodeName, upstream: &Upstream) -> Result<Changes> {
+pub(crate) async fn set_primary_conninfo(lab: &Context, standby: &NodeName, upstream: &Upstream) -> Result<Changes> {
     let control = lab.control_connection(standby)?;
     let source = control.sample().await?.setup.and_then(|setup| setup.source);
 
@@ -100,7 +100,7 @@ pub async fn set_primary_conninfo(lab: &Context, standby: &NodeName, upstream: &
 
 /// Records a standby's new upstream, and drops its link and its slot on the old one, which would
 /// keep WAL for it. If that server is down, the slot is dropped when it rejoins as a standby.
-pub async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) {
+pub(crate) async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) {
     let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else {
         return;
     };
@@ -119,7 +119,7 @@ pub async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &Node
 
 /// Drops a slot, once its WAL sender has ended: that takes moments when the node is gone.
 /// A subscriber keeps reconnecting until it knows the new primary, so its connection is ended here.
-pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
+pub(crate) async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     let polling = Polling::new(SLOT_RELEASE_TIMEOUT, POLL_INTERVAL);
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
@@ -132,7 +132,12 @@ pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
 }
 
 /// Waits until a standby streams. The error names a cause only if the standby shows it.
-pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &NodeName, limit: Duration) -> Result<()> {
+pub(crate) async fn wait_for_streaming(
+    lab: &Context,
+    standby: &NodeName,
+    upstream: &NodeName,
+    limit: Duration,
+) -> Result<()> {
     let control = lab.control_connection(upstream)?;
     let streams = sql::streams_through_slot(standby.as_str());
     let connections_before = link::connection_count(lab, standby, upstream);
@@ -185,7 +190,7 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
 
 /// The result of an action that has repointed standbys, of which these have failed. It is incomplete if one of them is
 /// broken.
-pub fn checked_output(output: OpOutput, failures: &[(NodeName, Failure)]) -> OpOutput {
+pub(crate) fn checked_output(output: OpOutput, failures: &[(NodeName, Failure)]) -> OpOutput {
     let is_broken = |(_, why): &&(NodeName, Failure)| matches!(why, Failure::BrokenStandby(_));
     let broken = describe_failures(failures.iter().filter(is_broken));
     if broken.is_empty() {
@@ -198,17 +203,19 @@ pub fn checked_output(output: OpOutput, failures: &[(NodeName, Failure)]) -> OpO
     }
 }
 
-pub fn describe_failures<'a>(failures: impl IntoIterator<Item = &'a (NodeName, Failure)>) -> Vec<(NodeName, String)> {
+pub(crate) fn describe_failures<'a>(
+    failures: impl IntoIterator<Item = &'a (NodeName, Failure)>,
+) -> Vec<(NodeName, String)> {
     let describe = |(node, why): &(NodeName, Failure)| (node.clone(), why.to_string());
     failures.into_iter().map(describe).collect()
 }
 
-pub async fn has_ended(lab: &Context, node: &NodeName) -> bool {
+pub(crate) async fn has_ended(lab: &Context, node: &NodeName) -> bool {
     !lab.runtime.is_up(node).await.unwrap_or(true)
 }
 
 /// Whether a node answers as a primary.
-pub async fn is_primary(lab: &Context, node: &NodeName) -> bool {
+pub(crate) async fn is_primary(lab: &Context, node: &NodeName) -> bool {
     match lab.control_connection(node) {
         Ok(control) => control.is_in_recovery().await == Ok(false),
         Err(_) => false,
@@ -231,7 +238,7 @@ async fn hold_before_streaming(lab: &Context, standby: &NodeName, limit: Duratio
     Some(hold)
 }
 
-pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
+pub(crate) fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
     Failure::Other(format!(
         "{standby} still isn't streaming from {upstream} after {} s; its log says why",
         limit.as_secs_f32()
@@ -241,7 +248,7 @@ pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Dura
 /// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream:
 /// with many subtransactions it can't tell which rows are visible before that has ended (manual, "Hot Standby").
 /// Reports such a transaction early; without one it never returns.
-pub async fn detect_blocked_startup(lab: &Context, name: &NodeName, upstream: &NodeName) -> Failure {
+pub(crate) async fn detect_blocked_startup(lab: &Context, name: &NodeName, upstream: &NodeName) -> Failure {
     let started = Instant::now();
     loop {
         sleep(BLOCKED_CHECK_INTERVAL).await;

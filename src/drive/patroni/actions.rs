@@ -24,7 +24,7 @@ use crate::{ActionResult, Context, Failure, Operation, Result, link, node};
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub async fn execute(op: &Operation, action: &PatroniAction) -> ActionResult {
+pub(crate) async fn execute(op: &Operation, action: &PatroniAction) -> ActionResult {
     let patroni = op.lab.patroni();
     let patroni = patroni.ok_or_else(|| Failure::Other("Patroni isn't started".to_owned()))?;
     match action {

@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The value of the header `Authorization`.
-pub fn basic_authorization(user: &str, password: &Secret) -> String {
+pub(super) fn basic_authorization(user: &str, password: &Secret) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.reveal())))
 }
 
@@ -53,14 +53,14 @@ struct Tags {
 }
 
 #[derive(Debug)]
-pub struct Api {
+pub(super) struct Api {
     /// Where it listens. The lab's own requests pass no link.
     pub address: SocketAddr,
     pub password: Secret,
 }
 
 impl Api {
-    pub async fn get(&self, path: &str) -> Result<Response> {
+    pub(super) async fn get(&self, path: &str) -> Result<Response> {
         let request = Request {
             method: Method::GET,
             path,
@@ -71,7 +71,7 @@ impl Api {
     }
 
     /// Sends a request that changes something. Fails with Patroni's answer unless that is a success.
-    pub async fn change(&self, method: Method, path: &str, body: &Value) -> Result<Response> {
+    pub(super) async fn change(&self, method: Method, path: &str, body: &Value) -> Result<Response> {
         let request = Request {
             method,
             path,
@@ -86,7 +86,7 @@ impl Api {
     }
 
     /// The answer to the check of a load balancer; None if there is none.
-    pub async fn status(&self) -> Option<MemberStatus> {
+    pub(super) async fn status(&self) -> Option<MemberStatus> {
         let response = self.get("/primary").await.ok()?;
         let body: HealthCheck = response.json().ok()?;
         let word = |text: &str| escape_control_chars(&clip_chars(text, 40));

@@ -24,13 +24,13 @@ use crate::{Failure, Result};
 mod answers;
 
 /// The file with the key that signs tokens, in the members' working directory.
-pub const TOKEN_KEY_FILE: &str = "token.key";
+pub(super) const TOKEN_KEY_FILE: &str = "token.key";
 
 /// A member without a quorum never answers.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub struct Etcd {
+pub(super) struct Etcd {
     /// Where each member listens for clients.
     pub addresses: Vec<SocketAddr>,
     password: Secret,
@@ -43,7 +43,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    pub fn new(addresses: Vec<SocketAddr>, password: Secret) -> Self {
+    pub(super) fn new(addresses: Vec<SocketAddr>, password: Secret) -> Self {
         Self {
             addresses,
             password,
@@ -57,7 +57,7 @@ impl Etcd {
     ///
     /// Members don't authenticate each other, so they use Unix sockets in a directory that no other user can enter. A
     /// killed member loses nothing without `fsync`, and a slow disk starts no election.
-    pub fn variables_of(&self, number: u8) -> Vec<(&'static str, String)> {
+    pub(super) fn variables_of(&self, number: u8) -> Vec<(&'static str, String)> {
         let peer_url = |number: u8| format!("unix://localhost:{number}");
         let numbers = (1..).take(self.addresses.len());
         let cluster = joined(numbers.map(|number| format!("etcd{number}={}", peer_url(number))), ",");
@@ -91,14 +91,14 @@ impl Etcd {
     }
 
     /// Whether a member has opened its port. It answers only once it has a quorum.
-    pub async fn is_listening(&self, number: u8) -> bool {
+    pub(super) async fn is_listening(&self, number: u8) -> bool {
         TcpStream::connect(self.addresses[usize::from(number) - 1])
             .await
             .is_ok()
     }
 
     /// Whether a new etcd accepts changes.
-    pub async fn is_ready(&self) -> bool {
+    pub(super) async fn is_ready(&self) -> bool {
         let response = self
             .post("/v3/kv/range", "", &json!({"key": STANDARD.encode(SCOPE)}))
             .await;
@@ -106,7 +106,7 @@ impl Etcd {
     }
 
     /// Makes a new etcd require the lab's password. Fails if another program has used it before that.
-    pub async fn require_password(&self) -> Result<()> {
+    pub(super) async fn require_password(&self) -> Result<()> {
         let steps = [
             (
                 "/v3/auth/user/add",
@@ -130,7 +130,7 @@ impl Etcd {
     }
 
     /// The cluster's keys. `is_right` says whether an address leads to the member that has published it.
-    pub async fn keys(&self, is_right: impl Fn(&PublishedAddress) -> bool) -> Result<EtcdKeys> {
+    pub(super) async fn keys(&self, is_right: impl Fn(&PublishedAddress) -> bool) -> Result<EtcdKeys> {
         let entries = self.read_cluster().await?;
         let lease = self.lease_of(entries.get("leader")).await?;
 
@@ -164,7 +164,7 @@ impl Etcd {
     }
 
     /// Ends the lease of the leader key.
-    pub async fn revoke_leader_lease(&self) -> Result<()> {
+    pub(super) async fn revoke_leader_lease(&self) -> Result<()> {
         let entries = self.read_cluster().await?;
         let key = entries
             .get("leader")
@@ -220,7 +220,7 @@ impl Etcd {
 }
 
 /// The URL of a member at this address of 127.0.0.1. All have the same length.
-pub fn client_url(address: SocketAddr) -> String {
+pub(super) fn client_url(address: SocketAddr) -> String {
     format!("http://{}:{:05}", address.ip(), address.port())
 }
 

@@ -25,7 +25,7 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 const QUOTED_CHARS: usize = 300;
 
 #[derive(Clone, Debug)]
-pub struct Request<'a> {
+pub(super) struct Request<'a> {
     pub method: Method,
     pub path: &'a str,
     /// The header's value; empty for none.
@@ -35,26 +35,26 @@ pub struct Request<'a> {
 }
 
 #[derive(Debug)]
-pub struct Response {
+pub(super) struct Response {
     pub status: StatusCode,
     body: Bytes,
 }
 
 impl Response {
     /// The body as JSON. Fails if a field that `T` requires is missing.
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|_| Failure::Other(format!("unexpected response: {}", self.text())))
     }
 
     /// The body, made safe for a terminal.
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         escape_control_chars(&clip_chars(String::from_utf8_lossy(&self.body).trim(), QUOTED_CHARS))
     }
 }
 
 impl Request<'_> {
     /// Fails unless a whole answer arrives within `limit`.
-    pub async fn send(&self, address: SocketAddr, limit: Duration) -> Result<Response> {
+    pub(super) async fn send(&self, address: SocketAddr, limit: Duration) -> Result<Response> {
         match timeout(limit, self.exchange(address)).await {
             Ok(response) => response.map_err(|error| Failure::Other(error.to_string())),
             Err(_) => Err(Failure::Other(format!("no answer within {} s", limit.as_secs_f32()))),

@@ -20,7 +20,7 @@ use crate::link::{self, Link, LinkEnds, NetworkConditions};
 use crate::{Context, Result};
 
 #[derive(Debug, Default)]
-pub struct ServiceRelays {
+pub(crate) struct ServiceRelays {
     /// The relays to REST APIs and to etcd's members. Those to servers are the lab's usual ones.
     relays: Vec<(LinkEnds, Link)>,
     /// The routers of each node's server and API.
@@ -31,7 +31,7 @@ pub struct ServiceRelays {
 
 /// The `application_name` of the programs that a node's Patroni runs. With the node's own name, `pg_basebackup` would
 /// count as a synchronous standby.
-pub fn application_name_of_tools(node: &NodeName) -> String {
+pub(super) fn application_name_of_tools(node: &NodeName) -> String {
     format!("Patroni on {node}")
 }
 
@@ -118,7 +118,7 @@ impl ServiceRelays {
     }
 
     /// Applies the faults of all links. Returns the links to etcd on which that changes anything.
-    pub fn apply_network_conditions(&self, conditions: &NetworkConditions) -> Vec<&LinkEnds> {
+    pub(crate) fn apply_network_conditions(&self, conditions: &NetworkConditions) -> Vec<&LinkEnds> {
         let etcd = etcd_name();
         let mut changed = Vec::new();
         for (ends, link) in &self.relays {

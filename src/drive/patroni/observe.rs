@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts the observers. They end with the Patronis.
-pub fn spawn_observers(lab: &Arc<Context>, patroni: &Arc<Patroni>) {
+pub(super) fn spawn_observers(lab: &Arc<Context>, patroni: &Arc<Patroni>) {
     let stop = &patroni.stop;
     tokio::spawn(
         stop.clone()

@@ -29,7 +29,7 @@ const SERVICE_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settings with which a server starts, so that Patroni finds nothing that needs a restart.
-pub fn node_settings(plan: Option<PatroniPlan>) -> Result<Vec<Setting>> {
+pub(crate) fn node_settings(plan: Option<PatroniPlan>) -> Result<Vec<Setting>> {
     Ok(match plan {
         Some(_) => vec![Setting::new("cluster_name", SCOPE)?],
         None => Vec::new(),
@@ -37,7 +37,7 @@ pub fn node_settings(plan: Option<PatroniPlan>) -> Result<Vec<Setting>> {
 }
 
 /// Returns when all standbys stream under Patroni, and the model knows that.
-pub async fn take_over(op: &Operation, plan: PatroniPlan, primary: &NodeName) -> Result<()> {
+pub(crate) async fn take_over(op: &Operation, plan: PatroniPlan, primary: &NodeName) -> Result<()> {
     let lab = &op.lab;
     let patroni = Arc::new(prepare(lab, plan).await?);
     *lock_ignoring_poison(&lab.patroni) = Some(Arc::clone(&patroni));

@@ -26,7 +26,7 @@ enum Signal {
 }
 
 /// Starts the watchdog, disarmed. It ends with the Patronis.
-pub fn spawn_watchdog(lab: &Arc<Context>, patroni: &Arc<Patroni>, node: &NodeName, pipe: pipe::Receiver) {
+pub(super) fn spawn_watchdog(lab: &Arc<Context>, patroni: &Arc<Patroni>, node: &NodeName, pipe: pipe::Receiver) {
     let watch = watch(Arc::clone(lab), Arc::clone(patroni), node.clone(), pipe);
     tokio::spawn(patroni.stop.clone().run_until_cancelled_owned(watch));
 }

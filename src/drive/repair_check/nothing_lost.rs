@@ -14,7 +14,7 @@ use crate::Context;
 
 /// One of the primary's tables when the task began.
 #[derive(Debug)]
-pub struct SavedTable {
+pub(super) struct SavedTable {
     pub database: String,
     pub table: UserTable,
     /// Empty if the table was locked or unlogged.

@@ -15,22 +15,22 @@ use crate::{Context, Failure, Result};
 
 /// How often each hash occurs among a table's rows.
 #[derive(Debug, Default)]
-pub struct RowHashes(HashMap<String, u64>);
+pub(super) struct RowHashes(HashMap<String, u64>);
 
 impl RowHashes {
-    pub fn count_of(&self, hash: &str) -> u64 {
+    pub(super) fn count_of(&self, hash: &str) -> u64 {
         self.0.get(hash).copied().unwrap_or(0)
     }
 
     /// Forgets the rows that a later reading of the same table no longer has.
-    pub fn keep_those_in(&mut self, later: &Self) {
+    pub(super) fn keep_those_in(&mut self, later: &Self) {
         for (hash, count) in &mut self.0 {
             *count = later.count_of(hash).min(*count);
         }
     }
 
     /// How many of these rows the copy lacks.
-    pub fn missing_in(&self, copy: &Self) -> u64 {
+    pub(super) fn missing_in(&self, copy: &Self) -> u64 {
         let missing = self
             .0
             .iter()
@@ -39,14 +39,14 @@ impl RowHashes {
     }
 }
 
-pub struct TestSession {
+pub(super) struct TestSession {
     pub node: NodeName,
     console: Console,
 }
 
 impl TestSession {
     /// A session with the defaults of this role and database.
-    pub async fn log_in(lab: &Context, node: &NodeName, role: (&str, &Secret), database: &str) -> Result<Self> {
+    pub(super) async fn log_in(lab: &Context, node: &NodeName, role: (&str, &Secret), database: &str) -> Result<Self> {
         let control = lab.control_connection(node)?;
         let login = overload::timeout(PATIENCE, control.open_console_as(role, database)).await;
         Ok(Self {
@@ -56,7 +56,7 @@ impl TestSession {
     }
 
     /// A session for a database's tables. Wherever a lesson can create anything, it has only the lesson's rights.
-    pub async fn for_tables(lab: &Context, node: &NodeName, database: &str) -> Result<Self> {
+    pub(super) async fn for_tables(lab: &Context, node: &NodeName, database: &str) -> Result<Self> {
         let control = lab.control_connection(node)?.with_long_timeout();
         let role = if control.has_row(&repair_check::is_open_to_lessons(database)).await? {
             (LESSON_ROLE, &lab.passwords.lesson)
@@ -70,7 +70,7 @@ impl TestSession {
     }
 
     /// The tables of a database. They are read in a new session, whose `search_path` no trigger can have changed.
-    pub async fn tables(lab: &Context, node: &NodeName, database: &str) -> Result<Vec<UserTable>> {
+    pub(super) async fn tables(lab: &Context, node: &NodeName, database: &str) -> Result<Vec<UserTable>> {
         let mut session = Self::for_tables(lab, node, database).await?;
         let rows = session.values(test_rows::USER_TABLES).await?;
         let tables: Result<_, _> = rows.iter().map(|json| serde_json::from_str(json)).collect();
@@ -78,13 +78,13 @@ impl TestSession {
     }
 
     /// All values of the last result, row by row.
-    pub async fn values(&mut self, statements: &str) -> Result<Vec<String>> {
+    pub(super) async fn values(&mut self, statements: &str) -> Result<Vec<String>> {
         let answer = self.run(statements).await?;
         answer.map_err(|error| self.failure(&error))
     }
 
     /// Whether a query gives true. A value that a type refuses (SQLSTATE class 22) counts as false.
-    pub async fn is_true_without_data_error(&mut self, query: &str) -> Result<bool> {
+    pub(super) async fn is_true_without_data_error(&mut self, query: &str) -> Result<bool> {
         match self.run(query).await? {
             Ok(values) => Ok(values == ["t"]),
             Err(error) if error.code.starts_with("22") => Ok(false),
@@ -113,13 +113,13 @@ impl TestSession {
     }
 
     /// The two values of a statement's only row.
-    pub async fn pair(&mut self, statement: &str) -> Result<[String; 2]> {
+    pub(super) async fn pair(&mut self, statement: &str) -> Result<[String; 2]> {
         let values = self.values(statement).await?;
         let pair = values.try_into();
         pair.map_err(|_| Failure::Other(format!("a statement on {} returned no row", self.node)))
     }
 
-    pub async fn hashes(&mut self, table: &UserTable) -> Result<RowHashes> {
+    pub(super) async fn hashes(&mut self, table: &UserTable) -> Result<RowHashes> {
         let mut hashes = RowHashes::default();
         for hash in self.values(&table.select_hashes()).await? {
             *hashes.0.entry(hash).or_default() += 1;

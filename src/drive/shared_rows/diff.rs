@@ -24,7 +24,7 @@ use crate::shared_rows::tables::Catalogs;
 use crate::{Failure, Operation, Result};
 
 /// The rows that differ in one table.
-pub struct TableDiff<'a> {
+pub(crate) struct TableDiff<'a> {
     pub table: &'a Table,
     pub fingerprint: Fingerprint,
     /// The keys that divide the table into parts.
@@ -34,7 +34,7 @@ pub struct TableDiff<'a> {
 }
 
 /// A comparison of two servers.
-pub struct Comparison<'a> {
+pub(crate) struct Comparison<'a> {
     pub op: &'a Operation,
     pub nodes: &'a [NodeName; 2],
     /// Whether the writers are held for a repair: then it finds every difference, and doesn't pause.
@@ -43,7 +43,7 @@ pub struct Comparison<'a> {
 }
 
 /// Compares tables once all writes in flight have arrived. `selection`: see [`Catalogs::select`].
-pub async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
+pub(crate) async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
     let tables = Catalogs::read(&op.lab, nodes).await?.select(selection)?;
     let mut comparison = Comparison {
         op,
@@ -76,7 +76,7 @@ pub async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str)
 
 impl Comparison<'_> {
     /// Counts the rows of these tables in the result, and returns the tables that differ.
-    pub async fn compare<'t>(&mut self, tables: &'t [Table]) -> Result<Vec<TableDiff<'t>>> {
+    pub(crate) async fn compare<'t>(&mut self, tables: &'t [Table]) -> Result<Vec<TableDiff<'t>>> {
         let mut differing = Vec::new();
         self.wait_for_writes_in_flight().await;
 

@@ -16,14 +16,14 @@ use crate::{Context, Result};
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The writers continue when this is dropped. [`Hold::remove`] also removes its triggers.
-pub struct Hold {
+pub(crate) struct Hold {
     /// The sessions that take the advisory lock, one on each server.
     guards: Vec<Session>,
 }
 
 impl Hold {
     /// Prepares the servers. No writer is stopped yet.
-    pub async fn prepare(lab: &Context, nodes: &[NodeName]) -> Result<Self> {
+    pub(crate) async fn prepare(lab: &Context, nodes: &[NodeName]) -> Result<Self> {
         let mut hold = Self {
             guards: session::open_all(lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?,
         };
@@ -35,7 +35,7 @@ impl Hold {
     }
 
     /// Sessions whose writes pass the hold, and aren't replicated. `as_replica`: see [`hold::stop_replicating`].
-    pub async fn open_unreplicated_sessions(
+    pub(crate) async fn open_unreplicated_sessions(
         lab: &Context,
         nodes: &[NodeName],
         as_lesson: bool,
@@ -48,7 +48,7 @@ impl Hold {
     /// Stops the writers of these tables, and of those from earlier calls. Afterwards no open transaction of a client
     /// has written to them. If such a transaction doesn't end within a second, this fails with a lock error, and all
     /// writers continue.
-    pub async fn stop_writers(&mut self, tables: &[&str]) -> Result<()> {
+    pub(crate) async fn stop_writers(&mut self, tables: &[&str]) -> Result<()> {
         let stopped = async {
             session::all_or_first_error(self.guards.iter_mut().map(|guard| create_triggers(guard, tables))).await?;
             session::query_all(&mut self.guards, &hold::stop_writers())
@@ -62,13 +62,13 @@ impl Hold {
         stopped
     }
 
-    pub async fn resume_writers(&mut self) {
+    pub(crate) async fn resume_writers(&mut self) {
         // This fails only if a session has ended, and its lock with it.
         drop(session::query_all(&mut self.guards, hold::RESUME_WRITERS).await);
     }
 
     /// Lets the writers continue, and removes the triggers. Returns a sentence for each server where some may remain.
-    pub async fn remove(mut self) -> Vec<String> {
+    pub(crate) async fn remove(mut self) -> Vec<String> {
         self.resume_writers().await;
         let results = join_all(self.guards.iter_mut().map(drop_triggers)).await;
 

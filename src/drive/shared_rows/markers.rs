@@ -13,10 +13,15 @@ use crate::polling::{POLL_INTERVAL, poll_until_true};
 use crate::{Context, Failure, Result};
 
 /// Writes that have not arrived within this are reported as missing.
-pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until everything that one server has written by now has reached another.
-pub async fn wait_until_writes_arrive(lab: &Context, from: &NodeName, to: &NodeName, limit: Duration) -> Result<()> {
+pub(crate) async fn wait_until_writes_arrive(
+    lab: &Context,
+    from: &NodeName,
+    to: &NodeName,
+    limit: Duration,
+) -> Result<()> {
     let source = lab.control_connection(from)?;
     let target = lab.control_connection(to)?;
     let started = Instant::now();
@@ -36,13 +41,13 @@ pub async fn wait_until_writes_arrive(lab: &Context, from: &NodeName, to: &NodeN
 /// Repeated readings of two copies, with markers sent both ways between them. A row counts as different only if both
 /// sides still have the versions (`V`) that they had in the previous reading. Otherwise a change may still be in
 /// transit.
-pub struct DiffRounds<V> {
+pub(crate) struct DiffRounds<V> {
     end: Instant,
     before: BTreeSet<V>,
 }
 
 impl<V: Ord> DiffRounds<V> {
-    pub fn with_time_limit(limit: Duration) -> Self {
+    pub(crate) fn with_time_limit(limit: Duration) -> Self {
         Self {
             end: Instant::now() + limit,
             before: BTreeSet::new(),
@@ -51,13 +56,13 @@ impl<V: Ord> DiffRounds<V> {
 
     /// Keeps only those `unequal` rows whose versions are the same as in the previous reading. Returns the number of
     /// the others, which are still changing.
-    pub fn drop_and_count_changing_rows<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
+    pub(crate) fn drop_and_count_changing_rows<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
         let before = std::mem::replace(&mut self.before, unequal.iter().map(&versions).collect());
         unequal.extract_if(.., |row| !before.contains(&versions(row))).count() as u64
     }
 
     /// Whether another reading is of no use: no row is changing, or the time is up.
-    pub fn is_finished(&self, changing_rows: u64) -> bool {
+    pub(crate) fn is_finished(&self, changing_rows: u64) -> bool {
         changing_rows == 0 || Instant::now() > self.end
     }
 }

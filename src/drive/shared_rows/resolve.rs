@@ -22,7 +22,7 @@ use crate::{Failure, Operation, Result};
 const MAX_SHOWN_SQL_BYTES: usize = 20_000;
 
 /// A repair of two servers' copies.
-pub struct Repair<'a> {
+pub(super) struct Repair<'a> {
     pub op: &'a Operation,
     pub pair: &'a ReplicationPair,
     /// The server whose rows stay: 0 or 1.
@@ -44,7 +44,7 @@ struct Constraint {
 
 impl Repair<'_> {
     /// Returns sentences about what it could not clean up.
-    pub async fn run(&self) -> Result<Vec<String>> {
+    pub(super) async fn run(&self) -> Result<Vec<String>> {
         let catalogs = Catalogs::read(&self.op.lab, &self.pair.nodes).await?;
         let tables = catalogs.select(self.selection)?;
         let mut hold = Hold::prepare(&self.op.lab, &self.pair.nodes).await?;

@@ -11,20 +11,20 @@ use replab_pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
 use crate::session::{self, Session};
 use crate::{Context, Failure, Result};
 
-pub async fn read_tables(session: &mut Session) -> Result<Tables> {
+pub(crate) async fn read_tables(session: &mut Session) -> Result<Tables> {
     let rows = session.query(tables::ALL).await?;
     tables::parse_tables(&rows)
         .map_err(|why| Failure::Other(format!("{}: its catalogs can't be read: {why}", session.node)))
 }
 
 /// The tables of two servers.
-pub struct Catalogs<'a> {
+pub(crate) struct Catalogs<'a> {
     nodes: &'a [NodeName; 2],
     tables: Vec<Tables>,
 }
 
 impl<'a> Catalogs<'a> {
-    pub async fn read(lab: &Context, nodes: &'a [NodeName; 2]) -> Result<Self> {
+    pub(crate) async fn read(lab: &Context, nodes: &'a [NodeName; 2]) -> Result<Self> {
         let each = nodes
             .iter()
             .map(|node| async move { read_tables(&mut Session::open(lab, node, false).await?).await });
@@ -37,7 +37,7 @@ impl<'a> Catalogs<'a> {
     /// The tables that hold the rows of those in `selection`: names with commas between them, or [`ALL_TABLES`]. Each
     /// has what is true of it on both servers. An error if one of them is missing on a server, or has other columns
     /// there.
-    pub fn select(&self, selection: &str) -> Result<Vec<Table>> {
+    pub(crate) fn select(&self, selection: &str) -> Result<Vec<Table>> {
         let mut names = BTreeSet::new();
         if selection == ALL_TABLES {
             let all = self.tables.iter().flat_map(Tables::values);
@@ -56,7 +56,7 @@ impl<'a> Catalogs<'a> {
     }
 
     /// The table with this full name, its partitions and its inheritance children, on either server.
-    pub fn tables_holding_rows_of(&self, name: &str) -> BTreeSet<&str> {
+    pub(crate) fn tables_holding_rows_of(&self, name: &str) -> BTreeSet<&str> {
         self.tables
             .iter()
             .filter_map(|all| Some(tables_holding_rows_of(all, all.get(name)?)))
@@ -64,7 +64,7 @@ impl<'a> Catalogs<'a> {
             .collect()
     }
 
-    pub fn is_lesson_owned(&self, name: &str) -> bool {
+    pub(crate) fn is_lesson_owned(&self, name: &str) -> bool {
         self.tables
             .iter()
             .any(|all| all.get(name).is_some_and(|table| table.is_lesson_owned))
@@ -123,7 +123,7 @@ impl<'a> Catalogs<'a> {
 }
 
 /// The whole rows of a table that meet a condition.
-pub fn select_rows(table: &Table, condition: String) -> RowSelection {
+pub(crate) fn select_rows(table: &Table, condition: String) -> RowSelection {
     let columns = table.columns.iter().map(|column| column.name.clone()).collect();
     RowSelection {
         table: table.name.clone(),

@@ -36,7 +36,7 @@ use crate::{ActionResult, Failure, Operation, Result};
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A schema change, and the servers that get it.
-pub struct Ddl<'a> {
+pub(crate) struct Ddl<'a> {
     pub op: &'a Operation,
     pub text: &'a str,
     /// The groups' primaries.
@@ -56,7 +56,7 @@ struct Prepared {
 }
 
 impl Ddl<'_> {
-    pub async fn apply_to_all(&self) -> ActionResult {
+    pub(crate) async fn apply_to_all(&self) -> ActionResult {
         let mut hold = Hold::prepare(&self.op.lab, self.nodes).await.map_err(nothing_changed)?;
         let result = self.apply_under(&mut hold).await;
         let leftovers = hold.remove().await;

@@ -40,7 +40,7 @@ fn subscription_names_to_group(lab: &Context, node: &NodeName) -> Vec<String> {
 
 /// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that
 /// subscribers miss nothing.
-pub async fn create_subscriber_slots(op: &Operation, node: &NodeName) -> Result<()> {
+pub(crate) async fn create_subscriber_slots(op: &Operation, node: &NodeName) -> Result<()> {
     let published = subscription_names_to_group(&op.lab, node);
     if !published.is_empty() {
         op.run_and_show_sql(node, sql::shared_rows::SKIP_ISSUED_KEYS).await?;
@@ -60,7 +60,7 @@ async fn create_missing_slot(op: &Operation, node: &NodeName, name: &str) -> Res
 }
 
 /// Drops the subscriptions' slots on a former primary: they would keep it from copying those of its new upstream.
-pub async fn drop_subscriber_slots(lab: &Context, control: &Control) -> Result<()> {
+pub(crate) async fn drop_subscriber_slots(lab: &Context, control: &Control) -> Result<()> {
     for subscription in lab.subscriptions.all() {
         control.execute(&sql::drop_slot(&subscription.plan.name())).await?;
     }
@@ -70,7 +70,11 @@ pub async fn drop_subscriber_slots(lab: &Context, control: &Control) -> Result<(
 /// Keeps a standby from copying slots until it has caught up ([`spawn_slot_sync`]); then its own setting is restored.
 /// The slot sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where
 /// catalogs have changed.
-pub fn settings_with_slot_sync_paused(lab: &Context, node: &NodeName, mut settings: Vec<Setting>) -> Vec<Setting> {
+pub(crate) fn settings_with_slot_sync_paused(
+    lab: &Context,
+    node: &NodeName,
+    mut settings: Vec<Setting>,
+) -> Vec<Setting> {
     if lab.syncs_failover_slots() {
         let position = settings.iter().position(|setting| setting.name() == SYNC_SLOTS);
         let before = position.map(|index| settings.remove(index));
@@ -83,7 +87,7 @@ pub fn settings_with_slot_sync_paused(lab: &Context, node: &NodeName, mut settin
 }
 
 /// A node's own settings without what [`settings_with_slot_sync_paused`] changed.
-pub fn settings_without_sync_pause(lab: &Context, node: &NodeName, mut settings: Vec<Setting>) -> Vec<Setting> {
+pub(crate) fn settings_without_sync_pause(lab: &Context, node: &NodeName, mut settings: Vec<Setting>) -> Vec<Setting> {
     if let Some(before) = lock_ignoring_poison(&lab.subscriptions.held_slot_sync).get(node) {
         settings.retain(|setting| setting.name() != SYNC_SLOTS);
         if let Some(setting) = before {
@@ -94,7 +98,7 @@ pub fn settings_without_sync_pause(lab: &Context, node: &NodeName, mut settings:
 }
 
 /// Helps the standbys of a primary, in the background, to get copies of its slots that outlast a promotion.
-pub fn spawn_slot_sync(lab: &Arc<Context>, primary: &NodeName) {
+pub(crate) fn spawn_slot_sync(lab: &Arc<Context>, primary: &NodeName) {
     if !lab.syncs_failover_slots() {
         return;
     }
@@ -179,7 +183,7 @@ async fn synced_slot_names(
 }
 
 /// Moves all subscriptions from and to a group to its new primary.
-pub async fn reconnect_subscriptions(
+pub(crate) async fn reconnect_subscriptions(
     op: &Operation,
     node: &NodeName,
     subscriptions: &[ResolvedSubscription],
@@ -210,7 +214,7 @@ pub async fn reconnect_subscriptions(
 /// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send
 /// them the successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the
 /// others ([`reconnect_subscriptions`]).
-pub async fn move_subscribers(op: &Operation, old: &NodeName, node: &NodeName) {
+pub(crate) async fn move_subscribers(op: &Operation, old: &NodeName, node: &NodeName) {
     for subscription in op.lab.subscriptions.published_by(old) {
         let moved = ResolvedSubscription {
             publisher: node.clone(),

@@ -9,7 +9,7 @@ use crate::vocabulary::error_report::ErrorReport;
 use crate::{Model, NodeName};
 
 /// For a running node that can't be queried, with the error of the server or the operating system.
-pub fn describe_unreachable_node(name: &NodeName, why: &ErrorReport) -> String {
+pub(crate) fn describe_unreachable_node(name: &NodeName, why: &ErrorReport) -> String {
     let what = match why.sqlstate() {
         Some("53300") => "has too many connections: the lab can't open a session to monitor it",
         // This is cannot_connect_now. Only the server's message says whether it starts or shuts down.
@@ -21,7 +21,7 @@ pub fn describe_unreachable_node(name: &NodeName, why: &ErrorReport) -> String {
 }
 
 /// For a standby whose log says that its upstream's timeline forked off before the standby's own position.
-pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
+pub(crate) fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
     let upstream = model.node(name).and_then(|n| n.upstream.clone());
     let Some(upstream) = upstream else {
         return format!("{name} can't follow its upstream: their histories have diverged");
@@ -46,7 +46,7 @@ fn describe_wal_past_fork(model: Model, name: &NodeName, upstream: &NodeName) ->
 }
 
 /// For a standby whose history differs from its upstream's.
-pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+pub(crate) fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let why = describe_histories(model, name, upstream);
     let fix = describe_divergence_fix(model, name);
     format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; {fix}")
@@ -68,7 +68,7 @@ fn describe_divergence_fix(model: Model, name: &NodeName) -> String {
 }
 
 /// How a standby's history differs from its upstream's, by the timelines that the lab has seen, else by its log.
-pub fn describe_divergence(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+pub(crate) fn describe_divergence(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let nodes = model.node(name).zip(model.node(upstream));
     if nodes.is_some_and(|(node, upstream)| model.has_other_history_than(node, upstream)) {
         describe_histories(model, name, upstream)
@@ -95,7 +95,7 @@ fn describe_histories(model: Model, name: &NodeName, upstream: &NodeName) -> Str
 }
 
 /// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
-pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
+pub(crate) fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
     let during = model
         .active_commands()
         .find(|command| downtime::may_stop_node(model, command, node));
@@ -113,7 +113,7 @@ pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, 
 }
 
 /// For the slots of other programs on a node that is a standby again.
-pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
+pub(crate) fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
     let source = &slots.source;
     let mut sentences = Vec::new();
     if let Some(first) = slots.kept.first() {

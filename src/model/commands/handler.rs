@@ -11,11 +11,11 @@ use crate::vocabulary::sentences::Sentences;
 use crate::{Group, Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
-pub type ValidationResult = Result<(), String>;
+pub(crate) type ValidationResult = Result<(), String>;
 
 /// How a command starts.
 #[derive(Debug)]
-pub enum Started {
+pub(crate) enum Started {
     /// It is done already: the sentence for the journal, and the effects.
     Immediate(String, Vec<Effect>),
     /// It is done already, and has written to the journal itself.
@@ -28,7 +28,7 @@ pub enum Started {
 
 /// An operation that succeeded.
 #[derive(Clone, Copy, Debug)]
-pub struct Completed<'a> {
+pub(crate) struct Completed<'a> {
     pub id: OpId,
     /// The operation, as it was registered.
     pub op: &'a Op,
@@ -36,7 +36,7 @@ pub struct Completed<'a> {
 }
 
 /// A family of commands.
-pub trait CommandHandler {
+pub(crate) trait CommandHandler {
     /// Whether the command may run, going by the latest samples.
     fn validate(&self, model: Model) -> ValidationResult;
 
@@ -80,7 +80,7 @@ pub trait CommandHandler {
 }
 
 /// What handles a command in one lab.
-pub enum Handler<'a> {
+pub(crate) enum Handler<'a> {
     Family(&'a dyn CommandHandler),
     Managed(ManagedCommand),
 }
@@ -97,7 +97,7 @@ impl<'a> Deref for Handler<'a> {
 }
 
 /// The handler of the command's family, unless the command works differently under this group's Patroni.
-pub fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
+pub(crate) fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
     match group.managed(command) {
         Some(managed) => Handler::Managed(managed),
         None => Handler::Family(family_of(command)),

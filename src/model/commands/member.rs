@@ -17,7 +17,7 @@ use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 mod follow;
 mod rejoin;
 
-pub use rejoin::report_stranded_rows;
+pub(crate) use rejoin::report_stranded_rows;
 
 impl CommandHandler for MemberCommand {
     fn validate(&self, model: Model) -> ValidationResult {

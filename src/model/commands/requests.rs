@@ -14,10 +14,10 @@ use crate::{Model, ModelMut, Op, OpId};
 const SLOW_SHUTDOWN_MS: u64 = 1_500;
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
-pub type Accepted = (Vec<OpId>, Vec<Effect>);
+pub(crate) type Accepted = (Vec<OpId>, Vec<Effect>);
 
 /// Runs a command of the lab itself, and reports a refusal.
-pub fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Effect> {
+pub(crate) fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Effect> {
     match start_or_defer_command(model, command.clone(), CommandOrigin::Lab) {
         Ok((_, effects)) => effects,
         Err(why) => {
@@ -32,7 +32,7 @@ pub fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Eff
 }
 
 /// Starts a command, or defers it until a new sample; the error says why it is refused.
-pub fn start_or_defer_command(
+pub(crate) fn start_or_defer_command(
     model: &mut ModelMut,
     command: Command,
     origin: CommandOrigin,
@@ -110,7 +110,7 @@ fn depends_on(later: &Command, earlier: &Command) -> bool {
 }
 
 /// Starts or refuses the deferred commands that have nothing left to wait for.
-pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
+pub(crate) fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
     let waiting: Vec<OpId> = model
         .shared
         .ops
@@ -156,7 +156,7 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 /// Starts an admitted command. `deferred_id` is the id under which the command was deferred, if it was.
-pub fn start_admitted_command(
+pub(crate) fn start_admitted_command(
     model: &mut ModelMut,
     deferred_id: Option<OpId>,
     command: Command,

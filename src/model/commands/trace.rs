@@ -107,7 +107,7 @@ fn journal_message(model: Model, trace: &CommitTrace) -> (Tone, String) {
 }
 
 /// Keeps the latest state of a trace. If its commit ends after its operation, the journal reports that.
-pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
+pub(crate) fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
     let now = model.shared.now;
     let is_running = model.shared.ops.contains_key(&trace.op);
     trace.reported_at = now;

@@ -20,7 +20,7 @@ const LOG_DELAY_MS: u64 = 300;
 const REPEAT_MS: u64 = 30_000;
 
 /// Updates each node's ongoing symptoms, and reports what has changed.
-pub fn report_findings(model: &mut ModelMut) {
+pub(crate) fn report_findings(model: &mut ModelMut) {
     if model.shared.is_resetting() {
         return;
     }
@@ -251,7 +251,7 @@ fn explain(finding: &Finding, diagnosis: &Diagnosis) -> String {
 
 /// The error that a node has logged since a command began, for that command's failure: "s1: MESSAGE; `rejoin s1` fixes
 /// it".
-pub fn describe_error_since(model: Model, node: &Node, since: Stamp) -> Option<String> {
+pub(crate) fn describe_error_since(model: Model, node: &Node, since: Stamp) -> Option<String> {
     let is_new = |error: &&LoggedError| error.at >= since;
     let (symptom, error) = if node.is_down() {
         (Symptom::Down, node.errors.last(Activity::Running))

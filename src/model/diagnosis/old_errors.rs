@@ -7,7 +7,7 @@ use crate::diagnosis::health::standbys::RECENT_ERROR_MS;
 use crate::{ModelMut, NodeName, Stamp};
 
 /// Follows a node's new sample; `previous` is the one before.
-pub fn forget_resolved_errors(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
+pub(crate) fn forget_resolved_errors(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
     let started_at = node.sample_started_at().unwrap_or(model.shared.now);

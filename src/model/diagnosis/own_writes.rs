@@ -23,12 +23,12 @@ pub(super) struct OwnWrites {
 }
 
 impl OwnWrites {
-    pub fn may_be_any(self) -> bool {
+    pub(super) fn may_be_any(self) -> bool {
         self.writes > 0 || self.may_have_others
     }
 
     /// What is lost with `server`'s data, as the object of "discards". `lacking` is the server that is kept.
-    pub fn describe(self, server: &Node, lacking: &Node) -> String {
+    pub(super) fn describe(self, server: &Node, lacking: &Node) -> String {
         let (server, lacking) = (&server.name, &lacking.name);
         let Some(counted) = self.counted else {
             return format!("the writes that {server} may have and {lacking} lacks");

@@ -60,10 +60,10 @@ mod task_start;
 mod texts;
 mod your_turn;
 
-pub use goal_queries::on_goal_answer;
-pub use reader::{handle_playback_key, resume_at_bookmark};
-pub use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
-pub use your_turn::{on_shell_opened, on_user_command};
+pub(crate) use goal_queries::on_goal_answer;
+pub(crate) use reader::{handle_playback_key, resume_at_bookmark};
+pub(crate) use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
+pub(crate) use your_turn::{on_shell_opened, on_user_command};
 
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
@@ -72,7 +72,7 @@ use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgre
 use crate::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
-pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
+pub(crate) fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
     let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
         return Vec::new();
     };

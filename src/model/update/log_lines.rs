@@ -13,7 +13,7 @@ use crate::{LogEntry, ModelMut, Node, NodeName};
 const KEPT_LINES: usize = 500;
 
 /// Reports what new lines of a node's log mean, and keeps them.
-pub fn on_log_lines(model: &mut ModelMut, name: &NodeName, lines: Vec<LogLine>) {
+pub(super) fn on_log_lines(model: &mut ModelMut, name: &NodeName, lines: Vec<LogLine>) {
     let at = model.shared.now;
     let Some(node) = model.node(name) else { return };
     let last_kept = node.logs.back().map(|entry| entry.line.clone());

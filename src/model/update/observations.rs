@@ -26,7 +26,7 @@ const SAMPLE_INTERVAL_MS: u64 = 250;
 const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
 
 /// Applies an observation of a node or of shared infrastructure.
-pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
+pub(super) fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
     match observation {
         // `update` passes it to `disk::record_free_space`, for the whole lab.
         Observation::Disk(_) => {}
@@ -393,7 +393,7 @@ fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: ErrorReport) {
 }
 
 /// Records the phase that a slow operation has reached.
-pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
+pub(super) fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
     match node.and_then(|name| model.node_mut(name)) {
         Some(node) => node.phase = (!text.is_empty()).then_some(text),
         None => model.shared.phase = text,
@@ -403,7 +403,7 @@ pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, tex
 
 /// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't
 /// count.
-pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
+pub(super) fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     let now = model.shared.now;
     model.shared.stall_ended_at = Some(now);
     // The heartbeat was stalled, too.
@@ -427,7 +427,7 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
 }
 
 /// Checks what time alone changes: silent links, the findings, the failure detector and late standbys.
-pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
+pub(super) fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
     if model.shared.stage != LabStage::Live {
         return Vec::new();
     }

@@ -17,7 +17,7 @@ use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
-pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
+pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
     let Some(op) = model.shared.ops.remove(&id) else {
         return Vec::new();
     };
@@ -179,7 +179,7 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
 }
 
 /// Reports that an idle session ended. If its server is known to be down, that is reported already.
-pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
+pub(super) fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
         let text = wording::describe_lost_session(model.view(), name, &node, message);
         model.log(EntryKind::SessionEnded, Tone::Warn, text);

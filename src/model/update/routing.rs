@@ -5,7 +5,7 @@ use crate::cluster::nodes::sample::Observation;
 use crate::{Lab, NodeName, OpId};
 
 /// The groups that a message concerns.
-pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
+pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
     let of_node = |name: &NodeName| vec![lab.group_index_of_node(name).unwrap_or(0)];
     let of_op = |id: &OpId| vec![lab.shared.ops.get(id).map_or(0, |op| op.group)];
     match msg {

@@ -7,7 +7,7 @@ use crate::vocabulary::text::without_os_error_code;
 const TABLE: &str = include_str!("reworded.tsv");
 
 /// Whether a refusal contains this quotation, or did so in its released wording.
-pub fn contains_quotation(refusal: &str, quotation: &str) -> bool {
+pub(crate) fn contains_quotation(refusal: &str, quotation: &str) -> bool {
     if refusal.contains(quotation) {
         return true;
     }

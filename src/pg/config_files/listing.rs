@@ -18,7 +18,7 @@ const ORDER: [&str; 4] = [
 ];
 const HBA_SECTION: &str = "Client Authentication / The pg_hba.conf File";
 
-pub const HBA_HAS_CHANGED: &str = "has changed, and is in force after a reload";
+pub(crate) const HBA_HAS_CHANGED: &str = "has changed, and is in force after a reload";
 
 struct Row<'a> {
     file: &'a str,
@@ -60,7 +60,7 @@ impl<'a> Row<'a> {
 }
 
 /// The lines that differ from PostgreSQL's defaults or aren't in force. `read` is from [`Facts::assignments_read`].
-pub fn list(facts: &Facts, read: &BTreeSet<Assignment>) -> SqlResult {
+pub(crate) fn list(facts: &Facts, read: &BTreeSet<Assignment>) -> SqlResult {
     let mut rows: Vec<Row> = (0..facts.lines.len())
         .filter_map(|index| row_of_line(facts, index, read))
         .collect();
@@ -146,7 +146,7 @@ fn row_of_hba_rule(rule: &HbaRule) -> Row<'_> {
 }
 
 /// Why a line isn't in force; empty if it is.
-pub fn describe_state(state: &State, setting: Option<&SettingRow>) -> String {
+pub(crate) fn describe_state(state: &State, setting: Option<&SettingRow>) -> String {
     match state {
         State::InForce | State::Repeated => String::new(),
         State::InForceByDefault => "ALTER DATABASE or ALTER ROLE overrides it for some sessions".to_owned(),
@@ -157,7 +157,7 @@ pub fn describe_state(state: &State, setting: Option<&SettingRow>) -> String {
     }
 }
 
-pub fn describe_removal(setting: &SettingRow) -> String {
+pub(crate) fn describe_removal(setting: &SettingRow) -> String {
     format!(
         "no longer in the file, but in force until a {}",
         reload_or_restart(Some(setting))

@@ -41,11 +41,11 @@ ARRAY(SELECT ROW(pid, date_part('epoch', clock_timestamp() - query_start), appli
     FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' AND state NOT LIKE 'idle%') AS waiting";
 
 /// The name of a primary's current WAL file, which begins with its timeline. That can't change while it runs.
-pub const WAL_FILE: &str = "SELECT pg_walfile_name(pg_current_wal_lsn())";
+pub(crate) const WAL_FILE: &str = "SELECT pg_walfile_name(pg_current_wal_lsn())";
 
 /// The statement for one kind of server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SampleQuery {
+pub(crate) enum SampleQuery {
     /// This one also runs on a primary, where its column `paused` is NULL.
     #[default]
     Standby,
@@ -55,7 +55,7 @@ pub enum SampleQuery {
 }
 
 impl SampleQuery {
-    pub fn text(self) -> &'static str {
+    pub(crate) fn text(self) -> &'static str {
         static TEXTS: LazyLock<[String; 3]> = LazyLock::new(|| {
             let common = format!("{SENDERS} AS senders, {SLOTS} AS slots, {LOADED_AT} AS loaded_at");
             [

@@ -15,7 +15,7 @@ const SKIPPED: [&str; 2] = ["postmaster.pid", "postmaster.opts"];
 
 /// The size of a directory: its number of plain files and their bytes, enough to notice that files were removed or cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DirSize {
+pub(super) struct DirSize {
     pub files: u64,
     pub bytes: u64,
 }
@@ -29,7 +29,7 @@ impl DirSize {
 
 /// Copies `from` to `to`, which must not exist. Blocks are shared if the file system can do that, but
 /// never hard links: PostgreSQL writes into its files.
-pub fn copy_tree(from: &Path, to: &Path, account: &OsUser) -> io::Result<DirSize> {
+pub(super) fn copy_tree(from: &Path, to: &Path, account: &OsUser) -> io::Result<DirSize> {
     let mut size = DirSize::default();
     create_private_dir(to, account)?;
     for entry in fs::read_dir(from)? {
@@ -67,7 +67,7 @@ fn copy_file(from: &Path, to: &Path, account: &OsUser) -> io::Result<u64> {
     io::copy(&mut source, &mut target)
 }
 
-pub fn size_of(dir: &Path) -> io::Result<DirSize> {
+pub(super) fn size_of(dir: &Path) -> io::Result<DirSize> {
     let mut size = DirSize::default();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

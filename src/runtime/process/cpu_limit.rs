@@ -27,14 +27,14 @@ pub fn is_supported() -> bool {
 
 /// The limit holds until this is dropped. The server then runs again.
 #[derive(Debug)]
-pub struct CpuLimit {
+pub(super) struct CpuLimit {
     end: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl CpuLimit {
     /// Limits the processes in this data directory to a share of one processor, in thousandths.
-    pub fn start(data_dir: PathBuf, millicores: u32) -> io::Result<Self> {
+    pub(super) fn start(data_dir: PathBuf, millicores: u32) -> io::Result<Self> {
         let share = f64::from(millicores.max(1)) / 1000.0;
         let (end, ended) = mpsc::channel();
         let thread = thread::Builder::new().spawn(move || enforce(data_dir, share, &ended))?;

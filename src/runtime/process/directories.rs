@@ -20,17 +20,17 @@ use super::{ProcessErrorContext, runtime_error};
 use crate::{ARCHIVE_DIR, BACKUPS_DIR, Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
 
 /// The file that marks a directory as replab's. Nothing without it is ever removed.
-pub const LAB_FILE: &str = "lab.json";
+pub(super) const LAB_FILE: &str = "lab.json";
 /// The file next to a template's data directory, see `template`.
-pub const TEMPLATE_FILE: &str = "template.json";
+pub(super) const TEMPLATE_FILE: &str = "template.json";
 /// How long other processes may still write into a directory that is being removed.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Prefix of the directory of an unfinished template.
-pub const UNFINISHED_PREFIX: &str = ".making-";
+pub(super) const UNFINISHED_PREFIX: &str = ".making-";
 
 /// The contents of `lab.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LabFile {
+pub(super) struct LabFile {
     /// The lab that created the directory.
     pub owner: Owner,
     /// The directory itself, so that a copy of the file proves nothing.
@@ -44,13 +44,13 @@ pub struct LabFile {
 /// Shows to other containers that a directory is in use, until it is dropped or the process ends.
 #[derive(Debug)]
 #[must_use]
-pub struct DirLock {
+pub(super) struct DirLock {
     _dir: File,
 }
 
 impl LabFile {
     /// Marks a directory as this owner's, and locks it.
-    pub fn write(owner: &Owner, dir: &Path) -> Result<DirLock> {
+    pub(super) fn write(owner: &Owner, dir: &Path) -> Result<DirLock> {
         let what = "write lab.json";
         let opened = File::open(dir).failed(what)?;
         let file = Self {
@@ -65,7 +65,7 @@ impl LabFile {
     }
 
     /// Whether the owner still runs, or may.
-    pub fn has_live_owner(&self) -> bool {
+    pub(super) fn has_live_owner(&self) -> bool {
         if self.is_locked && owner::is_in_other_container(&self.owner) {
             let is_free = File::open(&self.dir).is_ok_and(|dir| dir.try_lock_shared().is_ok());
             return !is_free;
@@ -75,12 +75,12 @@ impl LabFile {
 
     /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to
     /// this user.
-    pub fn read(dir: &Path) -> Option<Self> {
+    pub(super) fn read(dir: &Path) -> Option<Self> {
         read_json_in_own_dir(dir, LAB_FILE).filter(|file: &Self| file.dir == dir)
     }
 
     /// The directory as an entry in the list of `clean`.
-    pub fn into_leftover(self, kind: &str, name: String) -> Leftover {
+    pub(super) fn into_leftover(self, kind: &str, name: String) -> Leftover {
         let id = self.dir.to_string_lossy().into_owned();
         Leftover {
             kind: kind.to_owned(),
@@ -94,7 +94,7 @@ impl LabFile {
 
 /// Reads the JSON file that marks a directory as replab's; None unless the directory is a real one that belongs to this
 /// user.
-pub fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
+pub(super) fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
     if !is_own_dir(dir) {
         return None;
     }
@@ -102,7 +102,7 @@ pub fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Opti
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeDirs {
+pub(super) struct NodeDirs {
     /// Contains `data` and `private`.
     pub root: PathBuf,
     pub data: PathBuf,
@@ -114,7 +114,7 @@ pub struct NodeDirs {
 
 impl NodeDirs {
     /// The directories of a node in this lab's directory.
-    pub fn in_lab_dir(lab: &Path, node: &NodeName) -> Self {
+    pub(super) fn in_lab_dir(lab: &Path, node: &NodeName) -> Self {
         let root = lab.join("nodes").join(node.as_str());
         Self {
             data: root.join("data"),
@@ -125,7 +125,7 @@ impl NodeDirs {
     }
 
     /// The real path of a node's file; None if the name would escape the directory.
-    pub fn resolve(&self, node_path: &NodePath) -> Option<PathBuf> {
+    pub(super) fn resolve(&self, node_path: &NodePath) -> Option<PathBuf> {
         let dir = if matches!(node_path, NodePath::Data(_)) {
             &self.data
         } else {
@@ -136,7 +136,7 @@ impl NodeDirs {
 }
 
 /// Chooses and creates the directories: those requested, or one in /var/tmp if they are unusable.
-pub fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
+pub(super) fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
     let dirs = Dirs {
         cache: create_usable_dir(&requested.cache, account, "cache")?,
         state: create_usable_dir(&requested.state, account, "state")?,
@@ -166,7 +166,7 @@ fn set_topdir_flag(dir: &Path) {
 fn set_topdir_flag(_dir: &Path) {}
 
 /// All directories that earlier runs with the same request may have used.
-pub fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
+pub(super) fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
     let mut found = vec![Dirs {
         cache: resolve_symlinks(&requested.cache),
         state: resolve_symlinks(&requested.state),
@@ -180,20 +180,20 @@ pub fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
     found
 }
 
-pub fn templates_dir(dirs: &Dirs) -> PathBuf {
+pub(super) fn templates_dir(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("templates")
 }
 
-pub fn labs_dir(dirs: &Dirs) -> PathBuf {
+pub(super) fn labs_dir(dirs: &Dirs) -> PathBuf {
     dirs.state.join("labs")
 }
 
-pub fn store_dir(lab: &Path) -> PathBuf {
+pub(super) fn store_dir(lab: &Path) -> PathBuf {
     lab.join("store")
 }
 
 /// Creates a lab's store, in place of the one that it has.
-pub fn create_empty_store(lab: &Path, account: &OsUser) -> io::Result<()> {
+pub(super) fn create_empty_store(lab: &Path, account: &OsUser) -> io::Result<()> {
     let store = store_dir(lab);
     remove_tree(&store)?;
 
@@ -257,7 +257,7 @@ fn can_traverse_path(path: &Path, account: &OsUser) -> io::Result<bool> {
 }
 
 /// Creates a directory and its missing parents, each with this mode regardless of the umask.
-pub fn create_dirs(path: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn create_dirs(path: &Path, mode: u32) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
@@ -272,19 +272,19 @@ pub fn create_dirs(path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Creates one directory; an error if it exists.
-pub fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)?;
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
 /// Creates one directory that only the account may use; an error if it exists.
-pub fn create_private_dir(path: &Path, account: &OsUser) -> io::Result<()> {
+pub(super) fn create_private_dir(path: &Path, account: &OsUser) -> io::Result<()> {
     create_dir(path, 0o700)?;
     account.chown_dir(path)
 }
 
 /// Writes a file atomically. A link in its place is replaced, never followed.
-pub fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser>) -> io::Result<()> {
+pub(super) fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser>) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temporary = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
     let mut file = fs::OpenOptions::new()
@@ -310,7 +310,7 @@ pub fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser
 }
 
 /// Removes a directory that has a `lab.json`. That file goes last, so that an interrupted removal can be repeated.
-pub fn remove_lab(dir: &Path) -> io::Result<()> {
+pub(super) fn remove_lab(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_name() == LAB_FILE {
@@ -329,7 +329,7 @@ pub fn remove_lab(dir: &Path) -> io::Result<()> {
 
 /// Removes a lab's directory while other threads still use it: one may empty the trash, and an abandoned copy continues
 /// until its target is gone.
-pub fn remove_lab_still_in_use(lab: &Path) -> io::Result<()> {
+pub(super) fn remove_lab_still_in_use(lab: &Path) -> io::Result<()> {
     let end = Instant::now() + BUSY_TIMEOUT;
     loop {
         match remove_lab(lab) {
@@ -341,17 +341,17 @@ pub fn remove_lab_still_in_use(lab: &Path) -> io::Result<()> {
 }
 
 /// Removes a template or an installation. Its marker file goes first, in one step, so that no lab uses half of it.
-pub fn remove_cache_entry(dir: &Path, manifest_file_name: &str) -> io::Result<()> {
+pub(super) fn remove_cache_entry(dir: &Path, manifest_file_name: &str) -> io::Result<()> {
     fs::remove_file(dir.join(manifest_file_name))?;
     remove_tree(dir)
 }
 
 /// Removes a directory with its contents; succeeds if it is gone. Links in it are removed, never followed.
-pub fn remove_tree(dir: &Path) -> io::Result<()> {
+pub(super) fn remove_tree(dir: &Path) -> io::Result<()> {
     ignore_not_found(fs::remove_dir_all(dir))
 }
 
-pub fn ignore_not_found(removal: io::Result<()>) -> io::Result<()> {
+pub(super) fn ignore_not_found(removal: io::Result<()>) -> io::Result<()> {
     match removal {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

@@ -18,7 +18,7 @@ const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 impl ProcessNode {
     /// Writes these files, each atomically.
-    pub async fn write_files(&self, files: &[NodeFile]) -> Result<()> {
+    pub(super) async fn write_files(&self, files: &[NodeFile]) -> Result<()> {
         if files.is_empty() {
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl ProcessNode {
     }
 
     /// Reads a file; None if it doesn't exist.
-    pub async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
+    pub(super) async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
         let path = self.path(node_path)?;
         let what = format!("read {}", path.display());
         let read = move || read_without_following_links(&path);

@@ -8,7 +8,7 @@ use crate::log_line;
 const LINE_BYTES: usize = 4 * 1024;
 
 #[derive(Debug, Default)]
-pub struct LineSplitter {
+pub(super) struct LineSplitter {
     /// The start of a line whose end hasn't come yet.
     rest: Vec<u8>,
     too_long: bool,
@@ -16,7 +16,7 @@ pub struct LineSplitter {
 
 impl LineSplitter {
     /// Adds bytes and returns the lines that are now complete.
-    pub fn push(&mut self, bytes: &[u8]) -> Vec<LogLine> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<LogLine> {
         let mut lines = Vec::new();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             let ended = part.ends_with(b"\n");

@@ -32,10 +32,10 @@ const PORT_TRIES: usize = 3;
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTEN_POLL: Duration = Duration::from_millis(3);
 /// A socket's whole path must be shorter than 108 bytes on Linux, and 104 on other systems.
-pub const SOCKET_PATH_BYTES: usize = 103;
+pub(super) const SOCKET_PATH_BYTES: usize = 103;
 
 #[derive(Debug)]
-pub struct ProcessNode {
+pub(super) struct ProcessNode {
     pub name: NodeName,
     pub dirs: NodeDirs,
     pub(super) machine: Arc<Machine>,
@@ -57,7 +57,7 @@ pub struct ProcessNode {
 
 impl ProcessNode {
     /// A node without a server.
-    pub fn new(runtime: &ProcessRuntime, name: &NodeName, port: u16) -> Self {
+    pub(super) fn new(runtime: &ProcessRuntime, name: &NodeName, port: u16) -> Self {
         Self {
             name: name.clone(),
             dirs: NodeDirs::in_lab_dir(&runtime.lab, name),
@@ -76,12 +76,12 @@ impl ProcessNode {
     }
 
     /// The address where its server listens.
-    pub fn address(&self) -> SocketAddr {
+    pub(super) fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port.load(Ordering::Relaxed)).into()
     }
 
     /// The socket file of its server; None if the path would be too long for a socket.
-    pub fn socket(&self) -> Option<PathBuf> {
+    pub(super) fn socket(&self) -> Option<PathBuf> {
         let file = self.dirs.private.join(format!(".s.PGSQL.{}", self.address().port()));
         (file.as_os_str().len() < SOCKET_PATH_BYTES).then_some(file)
     }
@@ -102,12 +102,12 @@ impl ProcessNode {
     }
 
     /// Whether its server was started and hasn't ended, as far as is known.
-    pub fn is_up(&self) -> bool {
+    pub(super) fn is_up(&self) -> bool {
         self.running_postmaster().is_some()
     }
 
     /// The exit code of its last server, as a shell reports it; None while one runs, or if there was none.
-    pub fn exit_code(&self) -> Option<i64> {
+    pub(super) fn exit_code(&self) -> Option<i64> {
         let NodeState::Exited(code) = lock_ignoring_poison(&self.server).as_ref()?.state() else {
             return None;
         };
@@ -115,7 +115,7 @@ impl ProcessNode {
     }
 
     /// Starts the server; succeeds if it already runs.
-    pub async fn start(self: &Arc<Self>) -> Result<()> {
+    pub(super) async fn start(self: &Arc<Self>) -> Result<()> {
         let _idle = self.gate.lock().await;
         self.adopt_running_server().await;
         if self.is_up() {
@@ -235,7 +235,7 @@ impl ProcessNode {
     }
 
     /// Fast shutdown; succeeds if no server runs.
-    pub async fn stop(self: &Arc<Self>, limit: Duration) -> Result<()> {
+    pub(super) async fn stop(self: &Arc<Self>, limit: Duration) -> Result<()> {
         self.refresh_state().await;
         let Some(server) = self.running_postmaster() else {
             return Ok(());
@@ -261,7 +261,7 @@ impl ProcessNode {
 
     /// Kills the server or job in the data directory. A second call during the first only waits for it: a
     /// failover fences a primary that the user has just killed.
-    pub async fn kill(&self) -> Result<()> {
+    pub(super) async fn kill(&self) -> Result<()> {
         let (mut killed, has_waited) = match self.killed.try_lock() {
             Ok(killed) => (killed, false),
             Err(_) => (self.killed.lock().await, true),
@@ -299,7 +299,7 @@ impl ProcessNode {
     }
 
     /// Stops every process of the server with SIGSTOP.
-    pub async fn freeze(&self) -> Result<()> {
+    pub(super) async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
         // The limit would continue the processes.
@@ -317,7 +317,7 @@ impl ProcessNode {
     }
 
     /// Lets every process of the server continue.
-    pub async fn thaw(&self) -> Result<()> {
+    pub(super) async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.refuse_if_down(&what)?;
         if !self
@@ -335,7 +335,7 @@ impl ProcessNode {
 
     /// Limits the server to this share of one processor, in thousandths; None removes the limit. False if the system
     /// doesn't support that, or if the server is frozen.
-    pub async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
+    pub(super) async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
         let what = format!("limit the CPU time of {}", self.name);
         let earlier = lock_ignoring_poison(&self.cpu_limit).take();
         run_blocking(&what, move || drop(earlier)).await?;
@@ -361,7 +361,7 @@ impl ProcessNode {
     }
 
     /// Ends the shells, kills the server or job, and waits until nothing uses the directories. The guard keeps it so.
-    pub async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+    pub(super) async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
         self.removed.cancel();
         self.shells.close();
         self.shells.wait().await;

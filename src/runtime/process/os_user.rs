@@ -19,7 +19,7 @@ const INHERITED_VARS: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRAR
 
 /// The user that servers run as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OsUser {
+pub(super) struct OsUser {
     uid: u32,
     gid: u32,
     drops_privileges: bool,
@@ -27,7 +27,7 @@ pub struct OsUser {
 
 impl OsUser {
     /// The current user, or one without rights if that is root.
-    pub fn current_or_unprivileged() -> Result<Self> {
+    pub(super) fn current_or_unprivileged() -> Result<Self> {
         let uid = geteuid().as_raw();
         if uid != 0 {
             return Ok(Self {
@@ -55,17 +55,17 @@ impl OsUser {
     }
 
     /// Whether servers run as another user than this process.
-    pub fn drops_privileges(&self) -> bool {
+    pub(super) fn drops_privileges(&self) -> bool {
         self.drops_privileges
     }
 
     /// Mode of the directories above the data: the account must be able to pass through them.
-    pub fn parent_dir_mode(&self) -> u32 {
+    pub(super) fn parent_dir_mode(&self) -> u32 {
         if self.drops_privileges { 0o711 } else { 0o700 }
     }
 
     /// Makes the account the owner of an open file.
-    pub fn chown(&self, file: &File) -> io::Result<()> {
+    pub(super) fn chown(&self, file: &File) -> io::Result<()> {
         if self.drops_privileges {
             fchown(file, Some(self.uid), Some(self.gid))
         } else {
@@ -74,7 +74,7 @@ impl OsUser {
     }
 
     /// Makes the account the owner of a directory; never follows a link.
-    pub fn chown_dir(&self, dir: &Path) -> io::Result<()> {
+    pub(super) fn chown_dir(&self, dir: &Path) -> io::Result<()> {
         if self.drops_privileges {
             std::os::unix::fs::lchown(dir, Some(self.uid), Some(self.gid))
         } else {
@@ -83,7 +83,7 @@ impl OsUser {
     }
 
     /// Whether the mode bits let the account enter this directory.
-    pub fn may_enter(&self, dir: &Path) -> io::Result<bool> {
+    pub(super) fn may_enter(&self, dir: &Path) -> io::Result<bool> {
         let meta = fs::metadata(dir)?;
         let bit = if meta.uid() == self.uid {
             0o100
@@ -96,7 +96,7 @@ impl OsUser {
     }
 
     /// A command that runs as the account, in its own process group, with a plain environment and no input.
-    pub fn command(&self, program: &Path, work_dir: &Path) -> Command {
+    pub(super) fn command(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = self.command_without_group(program, work_dir);
         command.process_group(0);
         command
@@ -104,7 +104,7 @@ impl OsUser {
 
     /// Like [`Self::command`], but without a process group, for a program that gets a session of its own: the leader of
     /// a group can't start one.
-    pub fn command_without_group(&self, program: &Path, work_dir: &Path) -> Command {
+    pub(super) fn command_without_group(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
         for name in INHERITED_VARS {

@@ -25,7 +25,13 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a program as the servers' user, and kills it after `limit`. An exit code other than 0 is not an error here. It
 /// runs in the data directory `dir`, by which `tree` finds it.
-pub async fn run(machine: &Machine, program: &str, args: &[&str], dir: &Path, limit: Duration) -> Result<JobOutput> {
+pub(super) async fn run(
+    machine: &Machine,
+    program: &str,
+    args: &[&str],
+    dir: &Path,
+    limit: Duration,
+) -> Result<JobOutput> {
     let what = format!("run {program}");
     let mut command = machine.account.command(&machine.programs.path(program), dir);
     command.args(args);
@@ -82,7 +88,7 @@ fn output_to_safe_text(output_tail: &VecDeque<u8>) -> String {
 }
 
 /// The exit code as a shell reports it: 128 plus the signal's number if a signal ended the process.
-pub fn exit_code(status: ExitStatus) -> Option<i64> {
+pub(super) fn exit_code(status: ExitStatus) -> Option<i64> {
     status
         .code()
         .or_else(|| status.signal().map(|signal| 128 + signal))

@@ -32,7 +32,7 @@ const HANGUP_TIMEOUT: Duration = Duration::from_secs(1);
 const END_OF_FILE: &[u8] = b"\x04";
 
 impl ProcessNode {
-    pub fn open_shell(self: &Arc<Self>, spec: &ShellSpec) -> Result<Shell> {
+    pub(super) fn open_shell(self: &Arc<Self>, spec: &ShellSpec) -> Result<Shell> {
         let what = format!("open a shell on {}", self.name);
         let (child, pty, held) = self.spawn_shell(spec).failed(what)?;
         let (shell, inputs, outputs) = Shell::new();

@@ -48,14 +48,14 @@ struct TemplateFile {
 
 /// A template that nodes can be copied from.
 #[derive(Clone, Debug)]
-pub struct CachedTemplate {
+pub(super) struct CachedTemplate {
     pub data: PathBuf,
     /// The size of a complete copy.
     pub size: DirSize,
 }
 
 /// Finds the template in the cache, or builds it.
-pub async fn find_or_build_template(
+pub(super) async fn find_or_build_template(
     machine: &Machine,
     template: &TemplateSpec,
     progress: &ProgressSender,
@@ -111,7 +111,7 @@ fn find_cached_template(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemp
 }
 
 /// "template for PostgreSQL 15.18", if this directory is a template of replab.
-pub fn describe_cached_template(cache_path: &Path) -> Option<String> {
+pub(super) fn describe_cached_template(cache_path: &Path) -> Option<String> {
     let file: TemplateFile = directories::read_json_in_own_dir(cache_path, TEMPLATE_FILE)?;
     Some(format!("template for PostgreSQL {}", file.recipe.version))
 }

@@ -22,7 +22,7 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One process. Its start time distinguishes it from a later one with the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Process {
+pub(super) struct Process {
     pid: i32,
     /// Its start time is 0 if the system doesn't report it.
     stat: ProcStat,
@@ -30,7 +30,7 @@ pub struct Process {
 
 impl Process {
     /// The process with this id, if it is alive.
-    pub fn with_id(pid: i32) -> Option<Self> {
+    pub(super) fn with_id(pid: i32) -> Option<Self> {
         if cfg!(target_os = "linux") {
             return from_proc(pid);
         }
@@ -40,12 +40,12 @@ impl Process {
         list_processes_from_ps(&["-p", &pid.to_string()]).pop()
     }
 
-    pub fn pid(&self) -> i32 {
+    pub(super) fn pid(&self) -> i32 {
         self.pid
     }
 
     /// Whether this same process still runs. It is polled, so it runs no program and doesn't block.
-    pub fn is_alive(&self) -> bool {
+    pub(super) fn is_alive(&self) -> bool {
         if !cfg!(target_os = "linux") {
             return is_pid_in_use(self.pid);
         }
@@ -57,7 +57,7 @@ impl Process {
     }
 
     /// Sends a signal if this is still the same process; false if it is gone or the signal was refused.
-    pub fn try_signal(&self, signal: Signal) -> bool {
+    pub(super) fn try_signal(&self, signal: Signal) -> bool {
         Pid::from_raw(self.pid).is_some_and(|pid| send(pid, self, signal))
     }
 }
@@ -89,7 +89,7 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 }
 
 /// All processes in this data directory and their descendants, the postmaster first.
-pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
+pub(super) fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
     let all = if cfg!(target_os = "linux") {
         list_processes_from_proc()
     } else {
@@ -115,14 +115,14 @@ pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
 }
 
 /// The postmaster that the lock file names, if it runs in this directory and listens.
-pub fn listening_postmaster(data_dir: &Path) -> Option<Process> {
+pub(super) fn listening_postmaster(data_dir: &Path) -> Option<Process> {
     let lock = read_postmaster_pid(data_dir).filter(|lock| lock.listens)?;
     Process::with_id(lock.pid).filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
 }
 
 /// The working directories of PostgreSQL's programs below this one: in a shell a data directory may be renamed, or a
 /// second one made.
-pub fn working_dirs_below(dir: &Path) -> BTreeSet<PathBuf> {
+pub(super) fn working_dirs_below(dir: &Path) -> BTreeSet<PathBuf> {
     let programs = list_processes_from_proc()
         .into_iter()
         .filter(|one| is_postgres_program(&one.stat.name));
@@ -214,12 +214,12 @@ fn parse_elapsed_seconds(text: &str) -> Option<u64> {
 
 /// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or
 /// if some didn't stop in time.
-pub fn try_freeze_all(data_dir: &Path, limit: Duration) -> bool {
+pub(super) fn try_freeze_all(data_dir: &Path, limit: Duration) -> bool {
     signal_all_until_effective(data_dir, Signal::STOP, limit)
 }
 
 /// Lets every process in the directory continue, the postmaster last. False if there is none, or if some stay stopped.
-pub fn try_thaw_all(data_dir: &Path, limit: Duration) -> bool {
+pub(super) fn try_thaw_all(data_dir: &Path, limit: Duration) -> bool {
     signal_all_until_effective(data_dir, Signal::CONT, limit)
 }
 
@@ -245,7 +245,7 @@ fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) 
 /// Kills every process in the directory. They are all stopped first, so that the postmaster doesn't clean up
 /// meanwhile, and no shell such as that of `restore_command` leaves a new child behind. Also removes the shared memory
 /// that the processes had mapped. False if some were still there at the limit.
-pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
+pub(super) fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
     let running = processes_in_data_dir(data_dir);
     if running.is_empty() {
         return true;
@@ -277,7 +277,7 @@ pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
 /// Ends a server with an immediate shutdown before its directory is removed; does nothing on Linux. On macOS a killed
 /// server keeps its System V semaphores and its POSIX shared memory until a reboot, and nothing shows whose they are. A
 /// few hundred servers would use up the semaphores.
-pub fn quit_to_release_resources(data_dir: &Path) {
+pub(super) fn quit_to_release_resources(data_dir: &Path) {
     if cfg!(target_os = "linux") {
         return;
     }
@@ -328,7 +328,7 @@ fn mapped_shared_memory_files(pid: i32) -> Vec<PathBuf> {
 
 /// The contents of `postmaster.pid` in a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LockFile {
+pub(super) struct LockFile {
     /// Line 1: the postmaster, or a single-user backend (negative in the file).
     pub pid: i32,
     /// Line 3: when it started, in seconds since 1970.
@@ -342,7 +342,7 @@ pub struct LockFile {
 }
 
 /// Reads `postmaster.pid`; None if there is none.
-pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
+pub(super) fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
     let text = fs::read_to_string(data_dir.join("postmaster.pid")).ok()?;
     let lines: Vec<&str> = text.lines().collect();
     let memory = lines
@@ -362,7 +362,7 @@ pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
 
 /// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and
 /// no process is attached.
-pub fn release_shared_memory(data_dir: &Path) {
+pub(super) fn release_shared_memory(data_dir: &Path) {
     let Some(LockFile {
         pid,
         shared_memory: Some((key, id)),
@@ -417,7 +417,7 @@ fn has_row_with_cells(table: &str, cells: &[(usize, &str)]) -> bool {
 
 /// Removes a killed server's lock file if another process has its id by now: PostgreSQL would refuse to
 /// start. Call it only when no process works there.
-pub fn clear_stale_lock(data_dir: &Path) {
+pub(super) fn clear_stale_lock(data_dir: &Path) {
     let Some(lock) = read_postmaster_pid(data_dir) else {
         return;
     };
@@ -431,7 +431,7 @@ pub fn clear_stale_lock(data_dir: &Path) {
 
 /// Removes the lock file of a killed server that the system's first process hasn't waited for yet: `pg_ctl` would take
 /// it for a running one.
-pub fn clear_lock_of_zombie(data_dir: &Path) {
+pub(super) fn clear_lock_of_zombie(data_dir: &Path) {
     release_shared_memory(data_dir);
     clear_stale_lock(data_dir);
 }

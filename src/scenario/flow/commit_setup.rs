@@ -20,7 +20,7 @@ pub(super) struct CommitSetup {
 }
 
 impl CommitSetup {
-    pub fn at_start(header: &LessonHeader<'_>) -> Self {
+    pub(super) fn at_start(header: &LessonHeader<'_>) -> Self {
         if header.topology.patroni.is_some() || header.topology.groups().len() > 1 {
             return Self::default();
         }
@@ -31,7 +31,7 @@ impl CommitSetup {
         }
     }
 
-    pub fn apply(&mut self, step: &Step) {
+    pub(super) fn apply(&mut self, step: &Step) {
         let is_learners_time = matches!(step.kind, StepKind::Task(_)) || (self.follows_text && waits_for_learner(step));
         if is_learners_time || step.query().is_some() {
             *self = Self::default();
@@ -59,7 +59,7 @@ impl CommitSetup {
     }
 
     /// Why the condition can't hold, if that follows from the rule or the clients.
-    pub fn explain(&self, condition: &Condition) -> Option<String> {
+    pub(super) fn explain(&self, condition: &Condition) -> Option<String> {
         let allows_count = |most: u32| (0..=most).any(|count| condition.accepts(&QuantityValue::Number(count.into())));
         let allows_word = |word: &str| condition.accepts(&QuantityValue::Text(word.to_owned()));
         let name = condition.quantity_name();

@@ -25,7 +25,7 @@ use replab_model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.
 #[derive(Clone, Debug, Default)]
-pub struct DryRun {
+pub(super) struct DryRun {
     pub lab: Lab,
     /// Every node so far: a condition may name one that was removed.
     pub all_nodes: BTreeSet<NodeName>,
@@ -47,7 +47,7 @@ pub struct DryRun {
 
 impl DryRun {
     /// The lab at the beginning of a lesson.
-    pub fn new(topology: &Topology) -> Self {
+    pub(super) fn new(topology: &Topology) -> Self {
         let all_nodes = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
         let mut run = Self {
             all_nodes,
@@ -67,13 +67,13 @@ impl DryRun {
     }
 
     /// The nodes that exist now.
-    pub fn node_names(&self) -> impl Iterator<Item = &NodeName> {
+    pub(super) fn node_names(&self) -> impl Iterator<Item = &NodeName> {
         self.lab.groups.iter().flat_map(Group::node_names)
     }
 
     /// The same lab after a learner had time to do anything: only its nodes' names are still known.
     #[must_use]
-    pub fn after_any_action(&self) -> Self {
+    pub(super) fn after_any_action(&self) -> Self {
         let mut run = self.clone();
         run.forget_servers();
         for group in &mut run.lab.groups {
@@ -84,7 +84,7 @@ impl DryRun {
         run
     }
 
-    pub fn is_certainly_running(&self, name: &NodeName) -> bool {
+    pub(super) fn is_certainly_running(&self, name: &NodeName) -> bool {
         self.lab
             .groups
             .iter()
@@ -92,17 +92,17 @@ impl DryRun {
             .any(Node::is_running)
     }
 
-    pub fn is_under_patroni(&self) -> bool {
+    pub(super) fn is_under_patroni(&self) -> bool {
         self.lab.first_group().patroni.is_some()
     }
 
     /// Whether `heal` certainly has nothing to do.
-    pub fn is_fault_free(&self) -> bool {
+    pub(super) fn is_fault_free(&self) -> bool {
         self.knows_links && !self.may_be_broken && self.lab.iter().all(|model| model.faults().is_empty())
     }
 
     /// Plays a command, even one that the lab would refuse. If it `may_fail`, its effect is unknown afterwards.
-    pub fn simulate_command(&mut self, command: &Command, may_fail: bool) {
+    pub(super) fn simulate_command(&mut self, command: &Command, may_fail: bool) {
         if self.is_under_patroni() {
             return self.forget_servers();
         }
@@ -168,7 +168,7 @@ impl DryRun {
     }
 
     /// Forgets what the SQL may change: it can promote a standby, and pause or resume its replay.
-    pub fn simulate_sql(&mut self, sql: &Sql) {
+    pub(super) fn simulate_sql(&mut self, sql: &Sql) {
         let text = sql.text.to_ascii_lowercase();
         if text.contains("pg_promote") {
             self.modify_node(&sql.node, forget_role);
@@ -181,7 +181,7 @@ impl DryRun {
     }
 
     /// A condition that a lesson waits for or expects holds from then on: the learner may have made it true.
-    pub fn assume_condition_holds(&mut self, condition: &Condition) {
+    pub(super) fn assume_condition_holds(&mut self, condition: &Condition) {
         let word = condition.expected_word();
         self.has_waited = true;
         match (condition.quantity_name(), condition.node(), word) {
@@ -515,7 +515,7 @@ fn forget_role(node: &mut Node) {
 }
 
 /// Gives the node a sample with this role.
-pub fn set_role(node: &mut Node, role: Role) {
+pub(super) fn set_role(node: &mut Node, role: Role) {
     let replay_paused = node.paused_by_user;
     node.sample = Some(Sample {
         role,
@@ -530,7 +530,7 @@ pub fn set_role(node: &mut Node, role: Role) {
 }
 
 /// Pauses or resumes the node's replay, as a user does.
-pub fn set_replay_paused(node: &mut Node, paused: bool) {
+pub(super) fn set_replay_paused(node: &mut Node, paused: bool) {
     node.paused_by_user = paused;
     if let Some(sample) = &mut node.sample {
         sample.replay_paused = paused;

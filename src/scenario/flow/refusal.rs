@@ -21,7 +21,7 @@ struct Guess<'a> {
 }
 
 /// Why the lab refuses the command, if no guess makes the lab admit it.
-pub fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<String> {
+pub(super) fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<String> {
     // Patroni stops, starts and promotes servers at any time.
     if run.is_under_patroni() {
         return command.why_patroni_refuses();

@@ -41,7 +41,7 @@ pub(crate) struct Status<'a> {
 }
 
 impl<'a> Status<'a> {
-    pub fn new(screen: &ScreenLayout, lab: &'a Lab, view: &View) -> Self {
+    pub(crate) fn new(screen: &ScreenLayout, lab: &'a Lab, view: &View) -> Self {
         let model = lab.group_at(view.group);
         let (subject, situation) = lab.situation(view.group);
         Self {
@@ -53,7 +53,7 @@ impl<'a> Status<'a> {
     }
 
     /// Where there is only one row, the answer follows the state line's text.
-    pub fn render(&self, buf: &mut Buffer, screen: &ScreenLayout, view: &View) {
+    pub(crate) fn render(&self, buf: &mut Buffer, screen: &ScreenLayout, view: &View) {
         let area = screen.status;
         self.draw_state_line(buf, widgets::top_rows(area, 1), view);
 
@@ -135,7 +135,13 @@ impl<'a> Status<'a> {
 
     /// Draws an answer that must be whole over the windows and, if it needs more rows, over the panels. It avoids what
     /// the lesson's text points at, and a sandbox's news avoids the servers.
-    pub fn draw_whole_answer(&self, buf: &mut Buffer, screen: &ScreenLayout, view: &View, highlighted_areas: &[Rect]) {
+    pub(crate) fn draw_whole_answer(
+        &self,
+        buf: &mut Buffer,
+        screen: &ScreenLayout,
+        view: &View,
+        highlighted_areas: &[Rect],
+    ) {
         let Some(answer) = self.answer.as_ref().filter(|answer| answer.must_be_whole) else {
             return;
         };

@@ -48,12 +48,12 @@ pub(crate) struct ScreenLayout {
 
 impl ScreenLayout {
     /// Where the panel is drawn, if it is.
-    pub fn pane(&self, panel: Panel) -> Option<&Pane> {
+    pub(crate) fn pane(&self, panel: Panel) -> Option<&Pane> {
         self.panes.iter().find(|p| p.panel == panel)
     }
 
     /// The rows above the lesson's panel, while that has instructions for the learner and they are enough for a window.
-    pub fn area_above_instructions(&self, model: Model) -> Option<Rect> {
+    pub(crate) fn area_above_instructions(&self, model: Model) -> Option<Rect> {
         let step = model.shared.script.as_ref()?.current_step()?;
         let rows = self.pane(Panel::Lesson)?.area.y - self.header.y;
         (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect {

@@ -34,7 +34,7 @@ pub(super) struct Areas {
 }
 
 impl Areas {
-    pub fn new(screen: Rect, menu: &StartMenu) -> Self {
+    pub(super) fn new(screen: Rect, menu: &StartMenu) -> Self {
         let available = widgets::inset_horizontally(screen, MARGIN);
         let has_preview = available.width >= MAX_LIST_WIDTH + MARGIN + MIN_PREVIEW_WIDTH;
         let width = MAX_LIST_WIDTH + if has_preview { MARGIN + MAX_PREVIEW_WIDTH } else { 0 };

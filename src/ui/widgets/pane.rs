@@ -36,7 +36,7 @@ impl Pane {
     }
 
     /// Draws the tabs on the lower frame.
-    pub fn draw_tabs(&self, buf: &mut Buffer, view: &View) {
+    pub(crate) fn draw_tabs(&self, buf: &mut Buffer, view: &View) {
         let mut line = line![if view.focus == self.panel { "▸" } else { " " }];
         for panel in self.visible_tabs() {
             let title = panel.tab_label();
@@ -58,7 +58,7 @@ impl Pane {
     }
 
     /// The panel whose tab is at this column and row; else the one shown.
-    pub fn panel_at(&self, x: u16, y: u16) -> Panel {
+    pub(crate) fn panel_at(&self, x: u16, y: u16) -> Panel {
         if y + 1 != self.area.bottom() {
             return self.panel;
         }

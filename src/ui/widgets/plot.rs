@@ -178,7 +178,7 @@ fn glyph(dots: u8, glyphs: Glyphs) -> char {
 
 impl Plot<'_> {
     /// Draws the lines into `area`, which has the columns of `axis`, and the labels into the [`GUTTER`] to its left.
-    pub fn draw(&self, buf: &mut Buffer, area: Rect, axis: TimeAxis, view: &View) {
+    pub(crate) fn draw(&self, buf: &mut Buffer, area: Rect, axis: TimeAxis, view: &View) {
         if area.is_empty() {
             return;
         }

@@ -23,7 +23,7 @@ pub(crate) enum Importance {
 }
 
 impl Importance {
-    pub fn essential_if(is_essential: bool) -> Self {
+    pub(crate) fn essential_if(is_essential: bool) -> Self {
         if is_essential {
             Self::Essential(0)
         } else {
@@ -31,7 +31,7 @@ impl Importance {
         }
     }
 
-    pub fn is_essential(self) -> bool {
+    pub(crate) fn is_essential(self) -> bool {
         matches!(self, Self::Heading | Self::Essential(_))
     }
 
@@ -59,7 +59,7 @@ pub(crate) struct Fitted<T> {
 
 impl<T> Fitted<T> {
     /// None if nothing but details was dropped.
-    pub fn mark(&self, theme: &Theme) -> Option<Line<'static>> {
+    pub(crate) fn mark(&self, theme: &Theme) -> Option<Line<'static>> {
         (self.hidden > 0).then(|| Line::styled(format!("▼ {} more", self.hidden), theme.key))
     }
 }

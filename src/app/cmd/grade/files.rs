@@ -36,7 +36,7 @@ pub(super) struct SearchResult {
 }
 
 impl SearchResult {
-    pub fn exclude_seats(&mut self, logins: &[String]) {
+    pub(super) fn exclude_seats(&mut self, logins: &[String]) {
         let is_kept = |login: &String| {
             !logins
                 .iter()
@@ -149,7 +149,7 @@ fn extension_of(path: &Path) -> String {
 
 impl FoundFile {
     /// Its first bytes; if it may be a recording, up to [`MAX_FILE_BYTES`].
-    pub fn read_start_or_recording(&self) -> io::Result<Vec<u8>> {
+    pub(super) fn read_start_or_recording(&self) -> io::Result<Vec<u8>> {
         if let Some((zip, index)) = &self.entry {
             return zip.read(*index, read_start_or_recording);
         }
@@ -159,7 +159,7 @@ impl FoundFile {
     }
 
     /// Says why this file, which begins with `start` and is no recording, is skipped.
-    pub fn describe_other_file(&self, start: &[u8]) -> SkippedFile {
+    pub(super) fn describe_other_file(&self, start: &[u8]) -> SkippedFile {
         let path = &self.path;
         let extension = extension_of(path);
         let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);

@@ -31,7 +31,7 @@ struct CachedResult {
 type Cache = BTreeMap<u64, Option<CachedResult>>;
 
 /// The student's points by the name of the lesson. Fails if the folder or a lesson can't be read.
-pub fn own_points(
+pub(crate) fn own_points(
     folder: &Path,
     student: &str,
     course: &Course,

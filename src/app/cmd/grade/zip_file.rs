@@ -21,7 +21,7 @@ pub(super) struct ZipFile(Mutex<ZipArchive<LimitedReader>>);
 
 impl ZipFile {
     /// Opens it, and lists the index and the name of each entry that is not a folder. The error says why it isn't read.
-    pub fn open(path: &Path) -> Result<(Self, Vec<(usize, String)>), String> {
+    pub(super) fn open(path: &Path) -> Result<(Self, Vec<(usize, String)>), String> {
         let file = regular_file::open(path).map_err(|why| format!("can't be read: {why}"))?;
         let bytes_left = Arc::new(AtomicU64::new(MAX_DIRECTORY_BYTES));
         let reader = LimitedReader {
@@ -67,7 +67,11 @@ impl ZipFile {
     }
 
     /// Gives `read` the content of an entry, which ends at the size that the list states, and that size in bytes.
-    pub fn read<T>(&self, index: usize, read: impl FnOnce(&mut dyn Read, u64) -> io::Result<T>) -> io::Result<T> {
+    pub(super) fn read<T>(
+        &self,
+        index: usize,
+        read: impl FnOnce(&mut dyn Read, u64) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut archive = lock_ignoring_poison(&self.0);
         let entry = archive.by_index(index).map_err(io::Error::other)?;
         let size = entry.size();

@@ -30,7 +30,7 @@ pub(in crate::app) struct OpenHandIn {
 
 impl AutomaticHandIns {
     /// None unless the environment names a folder. It is an error if it names no student too.
-    pub fn from_environment() -> Result<Option<Self>> {
+    pub(crate) fn from_environment() -> Result<Option<Self>> {
         let Some(folder) = env::var_os(FOLDER_VARIABLE).filter(|folder| !folder.is_empty()) else {
             return Ok(None);
         };
@@ -49,7 +49,7 @@ impl AutomaticHandIns {
 
     /// Has the lab record its lesson into a new file. None unless it has a lesson of this course: any other would add
     /// a column to everybody's grades.
-    pub fn start(self, spec: &mut LabSpec, course: &Course) -> Result<Option<OpenHandIn>> {
+    pub(crate) fn start(self, spec: &mut LabSpec, course: &Course) -> Result<Option<OpenHandIn>> {
         let script = spec.script.as_ref();
         let Some(script) = script.filter(|script| course.lesson_of(&script.name).is_some()) else {
             return Ok(None);
@@ -68,7 +68,7 @@ impl AutomaticHandIns {
 
 impl OpenHandIn {
     /// Removes the file if the lesson never started. An error means that the work won't count in full.
-    pub fn finish(self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
         finish_hand_in(&self.file, &self.student)?;
         Ok(())
     }

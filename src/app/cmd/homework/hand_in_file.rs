@@ -19,7 +19,7 @@ pub(super) struct HandInFile {
 
 impl HandInFile {
     /// Creates the file. If it exists, the error says whose it is.
-    pub fn create(path: &Path) -> Result<Self, UsageError> {
+    pub(super) fn create(path: &Path) -> Result<Self, UsageError> {
         let created = File::options()
             .read(true)
             .write(true)
@@ -41,12 +41,12 @@ impl HandInFile {
         })
     }
 
-    pub fn recording_target(&self) -> io::Result<RecordingTarget> {
+    pub(super) fn recording_target(&self) -> io::Result<RecordingTarget> {
         Ok(RecordingTarget::Open(self.path.clone(), self.file.try_clone()?))
     }
 
     /// What was recorded, wherever the file is now. The recording must have ended.
-    pub fn read(&self) -> io::Result<Vec<u8>> {
+    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
         let mut file = &self.file;
         let mut bytes = Vec::new();
         file.rewind()?;
@@ -55,7 +55,7 @@ impl HandInFile {
     }
 
     /// Whether its path still leads to this file.
-    pub fn is_at_its_path(&self) -> bool {
+    pub(super) fn is_at_its_path(&self) -> bool {
         match (self.file.metadata(), fs::metadata(&self.path)) {
             (Ok(ours), Ok(there)) => ours.dev() == there.dev() && ours.ino() == there.ino(),
             _ => false,
@@ -64,7 +64,7 @@ impl HandInFile {
 
     /// Saves the recording under a new name, and returns its path. That is in the same folder, or in the home directory
     /// if that folder is gone too.
-    pub fn save_again(&self, bytes: &[u8]) -> io::Result<PathBuf> {
+    pub(super) fn save_again(&self, bytes: &[u8]) -> io::Result<PathBuf> {
         let folder = self.path.parent().unwrap_or(Path::new(""));
         self.save_in(folder, bytes)
             .or_else(|why| self.save_in(&std::env::home_dir().ok_or(why)?, bytes))

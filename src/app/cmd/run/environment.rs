@@ -16,14 +16,14 @@ const PLAIN_SSL_MODES: [&str; 3] = ["disable", "allow", "prefer"];
 const DEBIAN_VERSIONS_DIR: &str = "/usr/lib/postgresql";
 
 /// The user's `PGSSLMODE`, if the lab's servers can satisfy it.
-pub fn usable_ssl_mode() -> Option<String> {
+pub(crate) fn usable_ssl_mode() -> Option<String> {
     env::var("PGSSLMODE")
         .ok()
         .filter(|mode| PLAIN_SSL_MODES.contains(&mode.as_str()))
 }
 
 /// The user's `PGOPTIONS`, for a cluster that serves only the user's program.
-pub fn user_options() -> Option<(String, String)> {
+pub(crate) fn user_options() -> Option<(String, String)> {
     Some(("PGOPTIONS".to_owned(), env::var("PGOPTIONS").ok()?))
 }
 
@@ -39,7 +39,7 @@ pub(super) fn conflicting_variables() -> Vec<&'static str> {
 ///
 /// The programs in `server_bin_dir` take precedence over the user's: pg_dump refuses a server that is newer than
 /// itself.
-pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: Option<&Path>) -> Command {
+pub(crate) fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: Option<&Path>) -> Command {
     let mut command = Command::new(&argv[0]);
     for name in conflicting_variables() {
         command.env_remove(name);
@@ -76,7 +76,7 @@ pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: 
 }
 
 /// Lets a command from [`command`] call `replab`, even if that isn't installed.
-pub fn append_replab_to_path(command: &mut Command) {
+pub(crate) fn append_replab_to_path(command: &mut Command) {
     let path = command
         .as_std()
         .get_envs()

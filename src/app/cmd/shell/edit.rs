@@ -44,7 +44,7 @@ pub(super) struct Editor {
 }
 
 impl Editor {
-    pub fn new(lab: Option<String>, node: NodeName) -> Self {
+    pub(super) fn new(lab: Option<String>, node: NodeName) -> Self {
         Self {
             lab,
             node,
@@ -53,12 +53,12 @@ impl Editor {
     }
 
     /// The variable that `edit` needs.
-    pub fn variable(&self) -> (String, String) {
+    pub(super) fn variable(&self) -> (String, String) {
         ("REPLAB_EDIT".to_owned(), self.token.clone())
     }
 
     /// The output before a request of `edit`, and the file that it names.
-    pub fn find_request<'a>(&self, output: &'a [u8]) -> Option<(&'a [u8], String)> {
+    pub(super) fn find_request<'a>(&self, output: &'a [u8]) -> Option<(&'a [u8], String)> {
         let start = format!("\x1b]{};", self.token).into_bytes();
         let at = output.windows(start.len()).position(|window| window == start)?;
         let file = output[at + start.len()..].split(|byte| *byte == b'\x07').next()?;
@@ -66,7 +66,7 @@ impl Editor {
     }
 
     /// Runs the editor on a copy of the file, and writes that back if it has changed.
-    pub async fn edit(&self, file: &str) -> Result<()> {
+    pub(super) async fn edit(&self, file: &str) -> Result<()> {
         let before = self.run_on_node(READ, file, Vec::new()).await?;
         let dir = tempfile::Builder::new().prefix("replab-edit-").tempdir()?;
         std::fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;

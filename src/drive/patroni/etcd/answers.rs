@@ -16,25 +16,25 @@ const DEFAULT_LOOP_WAIT_S: u64 = 10;
 const DEFAULT_MAX_LAG_BYTES: u64 = 1_048_576;
 
 #[derive(Deserialize)]
-pub struct Login {
+pub(super) struct Login {
     pub token: String,
 }
 
 #[derive(Deserialize)]
-pub struct UserList {
+pub(super) struct UserList {
     #[serde(default)]
     pub users: Vec<String>,
 }
 
 /// The cluster's keys.
 #[derive(Deserialize)]
-pub struct Entries {
+pub(super) struct Entries {
     #[serde(default)]
     kvs: Vec<Entry>,
 }
 
 #[derive(Deserialize)]
-pub struct Entry {
+pub(super) struct Entry {
     #[serde(deserialize_with = "from_base64")]
     key: String,
     #[serde(default, deserialize_with = "from_base64")]
@@ -44,23 +44,23 @@ pub struct Entry {
 }
 
 impl Entries {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.kvs.is_empty()
     }
 
     /// The entry of the cluster's key with this name.
-    pub fn get(&self, name: &str) -> Option<&Entry> {
+    pub(super) fn get(&self, name: &str) -> Option<&Entry> {
         let key = format!("/service/{SCOPE}/{name}");
         self.kvs.iter().find(|entry| entry.key == key)
     }
 
     /// The value of that key; None if it is missing, or is no such JSON.
-    pub fn json<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+    pub(super) fn json<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
         serde_json::from_str(&self.get(name)?.value).ok()
     }
 
     /// The addresses in the keys of all members.
-    pub fn published_addresses(&self) -> Vec<PublishedAddress> {
+    pub(super) fn published_addresses(&self) -> Vec<PublishedAddress> {
         let prefix = format!("/service/{SCOPE}/members/");
         let mut addresses = Vec::new();
         for entry in &self.kvs {
@@ -100,27 +100,27 @@ fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::
 }
 
 #[derive(Deserialize)]
-pub struct TimeToLive {
+pub(super) struct TimeToLive {
     #[serde(rename = "TTL")]
     ttl: Option<String>,
 }
 
 impl TimeToLive {
     /// None for a lease that has ended, which has -1.
-    pub fn seconds_left(&self) -> Option<u64> {
+    pub(super) fn seconds_left(&self) -> Option<u64> {
         self.ttl.as_deref().unwrap_or("0").parse().ok()
     }
 }
 
 /// The key `sync`.
 #[derive(Deserialize)]
-pub struct SyncState {
+pub(super) struct SyncState {
     /// Names, separated by commas.
     sync_standby: Option<String>,
 }
 
 impl SyncState {
-    pub fn standbys(self) -> Vec<NodeName> {
+    pub(super) fn standbys(self) -> Vec<NodeName> {
         let names = self.sync_standby.iter().flat_map(|names| names.split(','));
         names.filter_map(|name| name.trim().parse().ok()).collect()
     }
@@ -128,7 +128,7 @@ impl SyncState {
 
 /// Reads the settings as Patroni does: a number or a boolean may also be written as a text, and one that is left out has
 /// its default.
-pub fn dynamic_config(config: &Map<String, Value>) -> DynamicConfig {
+pub(super) fn dynamic_config(config: &Map<String, Value>) -> DynamicConfig {
     let word = |name: &str| as_word(config.get(name));
     let is_on = |name: &str| is_true(config.get(name));
     let of_postgresql = |name: &str| config.get("postgresql")?.get(name);

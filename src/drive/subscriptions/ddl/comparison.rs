@@ -13,7 +13,7 @@ use replab_pg::sql::tables::{Column, Table, Tables};
 const MAX_DEFINITION_CHARS: usize = 100;
 
 /// One server at one moment.
-pub struct Snapshot {
+pub(super) struct Snapshot {
     pub tables: Tables,
     pub definitions: Definitions,
     /// The checksums of the published tables that the change touches, by their oids.
@@ -22,7 +22,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// The published tables that hold rows.
-    pub fn published_tables(&self) -> impl Iterator<Item = &Table> {
+    pub(super) fn published_tables(&self) -> impl Iterator<Item = &Table> {
         self.tables
             .values()
             .filter(|table| table.is_published && table.holds_rows)
@@ -34,7 +34,7 @@ impl Snapshot {
 }
 
 /// What the change did on one server.
-pub struct ServerChange {
+pub(super) struct ServerChange {
     pub node: NodeName,
     pub before: Snapshot,
     pub after: Snapshot,
@@ -54,7 +54,7 @@ impl ServerChange {
     }
 
     /// The oids of the tables that were created, altered or dropped.
-    pub fn altered_tables(&self) -> BTreeSet<u32> {
+    pub(super) fn altered_tables(&self) -> BTreeSet<u32> {
         self.new_definitions()
             .into_iter()
             .chain(self.former_definitions())
@@ -111,13 +111,13 @@ impl TableCopy<'_> {
 }
 
 /// What the change did on all servers.
-pub struct Attempt {
+pub(super) struct Attempt {
     pub servers: Vec<ServerChange>,
 }
 
 impl Attempt {
     /// An error if the change writes rows of a published table, or takes a row filter or column list from one.
-    pub fn refuse_row_changes_and_lost_filters(&self) -> Result<(), String> {
+    pub(super) fn refuse_row_changes_and_lost_filters(&self) -> Result<(), String> {
         for ServerChange {
             node,
             before,
@@ -147,7 +147,7 @@ impl Attempt {
     }
 
     /// The tables that were created, or made logged, on any server.
-    pub fn tables_to_publish(&self) -> BTreeSet<String> {
+    pub(super) fn tables_to_publish(&self) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         for ServerChange { before, after, .. } in &self.servers {
             let is_new = |table: &&Table| before.table_by_oid(table.oid).is_none_or(|old| !old.is_logged);
@@ -162,7 +162,7 @@ impl Attempt {
 
     /// The names that the touched tables have before the change. One server may already have a table that the others
     /// get.
-    pub fn tables_to_hold(&self) -> BTreeSet<String> {
+    pub(super) fn tables_to_hold(&self) -> BTreeSet<String> {
         let mut names = self.touched_names(|server| &server.before);
         let exists = |name: &String| {
             self.servers
@@ -174,7 +174,7 @@ impl Attempt {
     }
 
     /// The names that the touched tables have after the change.
-    pub fn touched_tables(&self) -> BTreeSet<String> {
+    pub(super) fn touched_tables(&self) -> BTreeSet<String> {
         self.touched_names(|server| &server.after)
     }
 
@@ -192,7 +192,7 @@ impl Attempt {
     }
 
     /// Whether a subscription lacks one of these tables, which its publisher sends.
-    pub fn is_outdated(&self, subscription: &ResolvedSubscription, tables: &BTreeSet<String>) -> bool {
+    pub(super) fn is_outdated(&self, subscription: &ResolvedSubscription, tables: &BTreeSet<String>) -> bool {
         let table_on = |node: &NodeName, name: &String| {
             let server = self.servers.iter().find(|server| server.node == *node)?;
             server.after.tables.get(name).filter(|table| table.holds_rows)
@@ -207,7 +207,7 @@ impl Attempt {
     }
 
     /// What the servers would have after a commit, or why they must not commit.
-    pub fn compare(&self, touched: &BTreeSet<String>) -> Result<SchemaChange, String> {
+    pub(super) fn compare(&self, touched: &BTreeSet<String>) -> Result<SchemaChange, String> {
         let mut report = SchemaChange::default();
         for name in touched {
             self.compare_rows(name, &mut report)?;

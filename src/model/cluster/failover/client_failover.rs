@@ -14,7 +14,7 @@ use crate::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
 const FAILOVER_DELAY_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
-pub fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
+pub(crate) fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
     if lab.shared.subscriptions.is_empty() || lab.shared.stage != LabStage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
@@ -125,7 +125,7 @@ fn takes_writes(group: Model) -> bool {
 }
 
 /// Adjusts the writer plans of groups whose clients have failed over, or that host other groups' clients.
-pub fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
+pub(crate) fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
     for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
         adapt_plan_to_client_failover(lab.group_at(group), plan);
     }

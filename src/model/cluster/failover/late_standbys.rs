@@ -14,7 +14,7 @@ pub(super) fn unrepointed_standbys(model: Model, old: &NodeName, new: &NodeName)
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or
 /// didn't follow in time, and why.
-pub fn record_unrepointed_standbys(
+pub(crate) fn record_unrepointed_standbys(
     model: &mut ModelMut,
     old: &NodeName,
     new: &NodeName,
@@ -48,7 +48,7 @@ pub fn record_unrepointed_standbys(
 }
 
 /// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that is kept.
-pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
+pub(crate) fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }

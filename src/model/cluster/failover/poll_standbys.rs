@@ -24,7 +24,7 @@ const SLOW_STANDBY_GRACE_MS: u64 = 5_000;
 const RETRY_DELAY_MS: u64 = 5_000;
 
 /// Applies `auto-failover`: starts or stops the probes.
-pub fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
+pub(crate) fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
     // What was seen before stays valid if only the settings change.
     if model.detector.auto.is_none() {
         model.group.detector.reset(model.shared.now);
@@ -34,7 +34,7 @@ pub fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Ef
 }
 
 /// Records a probe, and starts a failover if the primary is gone.
-pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
+pub(crate) fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
     let primary = model.group.primary.as_ref();
     let is_newly_full = model
         .group
@@ -50,7 +50,7 @@ pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Eff
 }
 
 /// Asks the detector, and begins a failover when the primary is gone.
-pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
+pub(crate) fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
     if model.detector.auto.is_none() {
         return Vec::new();
     }
@@ -99,7 +99,7 @@ pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 /// A user's `failover` or `switchover` begins.
-pub fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
+pub(crate) fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
     if let HandoverKind::Failover(cause) = kind {
         return start_failover(model, id, cause, model.primary_node().and_then(|n| n.sampled_at));
     }
@@ -135,7 +135,7 @@ fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_hea
 
 /// The action that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
-pub fn poll_action(model: Model, delay_ms: u64) -> Action {
+pub(crate) fn poll_action(model: Model, delay_ms: u64) -> Action {
     let fence = delay_ms == 0 && wants_fencing(model) && will_primary_have_stopped(model, delay_ms);
     let count_only = next_poll_purpose(model, delay_ms) == PollPurpose::Quorum;
     Action::PollStandbys {
@@ -253,7 +253,7 @@ fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
 }
 
 /// Cancels an election that is no longer needed, and returns why.
-pub fn cancel_obsolete_election(model: &mut ModelMut, id: OpId) -> Option<String> {
+pub(crate) fn cancel_obsolete_election(model: &mut ModelMut, id: OpId) -> Option<String> {
     let why = format!("{}: no failover", obsolete_election_reason(model.view(), id)?);
     // What the detector has seen led to this failover, and must not lead to the next.
     model.group.detector.reset(model.shared.now);
@@ -285,7 +285,7 @@ fn election_candidates(model: Model) -> Vec<NodeName> {
 
 /// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error
 /// ends the operation.
-pub fn on_poll_result(
+pub(crate) fn on_poll_result(
     model: &mut ModelMut,
     id: OpId,
     op: &Op,
@@ -462,7 +462,7 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
 }
 
 /// The action that carries out a switchover.
-pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action {
+pub(crate) fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action {
     let standbys = model
         .standbys_of(&old)
         .map(|n| n.name.clone())
@@ -478,7 +478,7 @@ pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action 
 }
 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
-pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Option<OpId> {
+pub(crate) fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Option<OpId> {
     let id = model.view().waiting_election()?.op;
     let op = model.shared.ops.get_mut(&id)?;
     let command = lossy_failover_command();

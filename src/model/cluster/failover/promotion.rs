@@ -36,7 +36,7 @@ pub(crate) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
 }
 
 /// Records how far a handover has come, and starts what follows.
-pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
+pub(crate) fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
     let rule = model.rule_coverage.last_rule().to_owned();
     let Some(h) = model.group.handover_mut(id) else {
         return Vec::new();
@@ -66,7 +66,12 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
 }
 
 /// Reports the unlogged tables that are empty on a promoted node.
-pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, listed: Result<Vec<String>, String>) {
+pub(crate) fn record_unlogged_tables(
+    model: &mut ModelMut,
+    id: OpId,
+    node: &NodeName,
+    listed: Result<Vec<String>, String>,
+) {
     const NAMED: usize = 5;
     let tables = match listed {
         Ok(tables) => tables,
@@ -161,7 +166,7 @@ pub(crate) fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
 
 /// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,
 /// if so.
-pub fn become_primary(
+pub(crate) fn become_primary(
     model: &mut ModelMut,
     name: &NodeName,
     kind: ChangeKind,
@@ -207,7 +212,7 @@ pub fn become_primary(
 /// Records that a node began a timeline. It is taken to have been on the one before, even if no sample showed it there.
 /// Numbers aren't unique: two standbys promoted off one timeline use the same, and a node that rejoined in between may
 /// begin several with one number.
-pub fn start_timeline(
+pub(crate) fn start_timeline(
     model: &mut ModelMut,
     name: &NodeName,
     timeline: u32,
@@ -248,7 +253,7 @@ pub fn start_timeline(
 }
 
 /// Records the timeline and the rule of a new primary.
-pub fn record_promotion(
+pub(crate) fn record_promotion(
     model: &mut ModelMut,
     name: &NodeName,
     timeline: u32,
@@ -264,7 +269,7 @@ pub fn record_promotion(
 }
 
 /// A failover or switchover has succeeded.
-pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverResult) {
+pub(crate) fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverResult) {
     let Some(h) = model.group.handover_mut(id) else { return };
     h.alone = result.followed.is_empty();
     if h.alone {
@@ -293,7 +298,7 @@ pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverRe
 }
 
 /// The writer's first write was acknowledged on this node.
-pub fn record_first_acked_write(model: &mut ModelMut, node: &NodeName) {
+pub(crate) fn record_first_acked_write(model: &mut ModelMut, node: &NodeName) {
     let wanted = |h: &&mut Handover| h.new.as_ref() == Some(node) && h.promoted.is_some() && h.acked.is_none();
     if let Some(h) = model.group.handovers.last_mut().filter(wanted) {
         h.acked = Some(model.shared.now);
@@ -315,7 +320,7 @@ fn report_handover_timings(model: &mut ModelMut) {
 }
 
 /// A handover has failed: the writer goes back to where it was.
-pub fn on_handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
+pub(crate) fn on_handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
     let Some(h) = model.handover_mut(id) else {
         return Vec::new();
     };

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 /// The text of each hole, by its name.
-pub type Values = BTreeMap<&'static str, String>;
+pub(crate) type Values = BTreeMap<&'static str, String>;
 
 /// The hole that matches any text, also across lines, and keeps none.
 const ANYTHING: &str = "_";
 
 /// Finds a pattern in a text, and returns the values of its holes. A value ends where the pattern's next words first
 /// occur, or with its line.
-pub fn find(pattern: &'static str, text: &str) -> Option<Values> {
+pub(crate) fn find(pattern: &'static str, text: &str) -> Option<Values> {
     let (first_words, mut holes) = split_at_holes(pattern);
     let mut rest = text.split_once(first_words)?.1;
 
@@ -32,7 +32,7 @@ pub fn find(pattern: &'static str, text: &str) -> Option<Values> {
 }
 
 /// Fills the holes of a pattern. None if `value_of` has no value for one of them.
-pub fn fill<'a>(pattern: &'static str, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+pub(crate) fn fill<'a>(pattern: &'static str, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
     let (first_words, holes) = split_at_holes(pattern);
     let mut text = first_words.to_owned();
     for (name, next_words) in holes {

@@ -13,7 +13,7 @@ const RESUME_PERCENT: u64 = 110;
 const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Records the free bytes, and stops or resumes the writer.
-pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
+pub(crate) fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free_bytes;
     if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
         for node in lab.groups.iter_mut().flat_map(|group| &mut group.nodes) {
@@ -60,7 +60,7 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
 }
 
 /// Reports a query that has failed with this message, because /dev/shm is full.
-pub fn report_full_shared_memory(model: &mut ModelMut, name: &NodeName, message: &str) {
+pub(crate) fn report_full_shared_memory(model: &mut ModelMut, name: &NodeName, message: &str) {
     let text = format!(
         "a query on {name} failed: it needs more shared memory than /dev/shm has free ({message}). The disk is not full, and {name} keeps running. \
          A lower `work_mem` or `max_parallel_workers_per_gather` helps"
@@ -69,7 +69,7 @@ pub fn report_full_shared_memory(model: &mut ModelMut, name: &NodeName, message:
 }
 
 /// A server reports a full disk only in its log; clients see failed writes or a lost connection.
-pub fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
+pub(crate) fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node_mut(name) else { return };
     if std::mem::replace(&mut node.reported.disk_full, true) {
         return;
@@ -83,7 +83,7 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
 }
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
-pub fn pause_writer_if_disk_low(lab: &Lab, effects: &mut [Effect]) {
+pub(crate) fn pause_writer_if_disk_low(lab: &Lab, effects: &mut [Effect]) {
     for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
         plan.held |= lab.shared.disk_low;
     }

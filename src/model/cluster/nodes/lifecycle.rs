@@ -20,7 +20,7 @@ pub struct UnaskedExit {
 }
 
 /// Records a node's new state, and reports it unless a command will.
-pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
+pub(crate) fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
     let now = model.shared.now;
     let is_asked = model
         .view()
@@ -73,7 +73,7 @@ fn may_have_shells(model: Model) -> bool {
 }
 
 /// Reports each exit whose cause is known by now, or whose log lines are overdue.
-pub fn report_exits(model: &mut ModelMut) {
+pub(crate) fn report_exits(model: &mut ModelMut) {
     let exited = model.nodes.iter().filter(|node| node.reported.exit.is_some());
     let names: Vec<NodeName> = exited.map(|node| node.name.clone()).collect();
     for name in names {

@@ -66,7 +66,7 @@ pub(crate) struct Inspections<'a> {
 
 impl<'a> Inspections<'a> {
     /// The waits that both show.
-    pub fn lasting_waits(self) -> impl Iterator<Item = &'a Wait> {
+    pub(crate) fn lasting_waits(self) -> impl Iterator<Item = &'a Wait> {
         let was_waiting = move |wait: &&Wait| {
             let mut earlier = self.previous.waits.iter();
             earlier.any(|old| old.pid == wait.pid && old.kind == wait.kind)

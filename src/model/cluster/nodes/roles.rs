@@ -85,7 +85,7 @@ impl SeenPromotion {
 }
 
 /// Records which node a node follows, as the result of a command.
-pub fn set_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeName>) {
+pub(crate) fn set_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeName>) {
     store_upstream(model, name, upstream);
     if let Some(node) = model.group.node_mut(name) {
         node.commanded_at = Some(model.shared.now);
@@ -93,7 +93,7 @@ pub fn set_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&Nod
 }
 
 /// Records that a command has made a node a standby of `upstream`, on that one's history.
-pub fn set_standby_of(model: &mut ModelMut, name: &NodeName, upstream: &NodeName) {
+pub(crate) fn set_standby_of(model: &mut ModelMut, name: &NodeName, upstream: &NodeName) {
     set_upstream(model, name, Some(upstream));
     model.copy_history(name, upstream);
     if let Some(sample) = model.node_mut(name).and_then(|node| node.sample.as_mut()) {
@@ -109,7 +109,7 @@ fn store_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeN
 }
 
 /// Derives the cluster's shape from a node's new sample, which has replaced `previous`.
-pub fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) -> Vec<Effect> {
+pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) -> Vec<Effect> {
     let Some(sample) = model.node(name).and_then(|n| n.sample.as_ref()) else {
         return Vec::new();
     };
@@ -257,7 +257,7 @@ fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>
 
 /// Updates the lab's primary: it is the node that was promoted last. If that one is a standby again, the first other
 /// node that accepts writes takes its role.
-pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
+pub(crate) fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
     let is_demoted = |node: &&Node| node.setup().is_some() && node.is_standby() && is_settled(model.view(), node);
     let demoted = model.primary_node().filter(is_demoted).map(|node| node.name.clone());
     let is_undecided = model.seen_promotion.is_some() || demoted.is_some() || model.primary.is_none();

@@ -91,7 +91,7 @@ impl<'a> Model<'a> {
 
 /// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in
 /// each direction: that of its planned subscription, else of its worst unplanned one.
-pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
+pub(crate) fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
     let mut all = Vec::new();
     for group in lab.iter().filter(|group| group.group_name.is_some()) {
         let Some(node) = group.primary_node() else { continue };
@@ -157,7 +157,7 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
 
 /// Reports which of a node's unplanned subscriptions were created, enabled or dropped since the sample `before`, and
 /// notes those that have failed.
-pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+pub(crate) fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
     let view = model.view();
     let now = model.shared.now;
     let Some(node) = view.node(name).filter(|n| n.is_primary()) else {

@@ -28,7 +28,7 @@ const NO_ROW: [&str; 3] = ["update_missing", "delete_missing", "update_deleted"]
 const ORIGIN_DIFFERS: [&str; 2] = ["update_origin_differs", "delete_origin_differs"];
 
 /// Updates all subscriptions.
-pub fn refresh_subscriptions(lab: &mut Lab) {
+pub(crate) fn refresh_subscriptions(lab: &mut Lab) {
     lab.shared.primaries = lab
         .iter()
         .filter_map(|group| group.group_name.clone().zip(group.primary.clone()))
@@ -126,7 +126,7 @@ fn needs_repointing(group: Model) -> bool {
 
 /// The command that repoints the group's subscriptions to its primary. It is returned once for each new primary; a user
 /// can request a retry.
-pub fn repoint_subscriptions(group: &mut ModelMut) -> Option<Command> {
+pub(crate) fn repoint_subscriptions(group: &mut ModelMut) -> Option<Command> {
     if !needs_repointing(group.view()) {
         return None;
     }
@@ -279,7 +279,7 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
 }
 
 /// The errors of workers that may belong to a failure seen at `failed_at`, the newest first.
-pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
+pub(crate) fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
     let errors = node.errors.all(Activity::Apply);
     errors
         .filter(|error| failed_at.ms_since(error.at) <= SEEN_AFTER_MS)

@@ -10,7 +10,7 @@ use crate::{Model, Node};
 
 /// What is known of a node's own WAL sender on its upstream.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum SenderMatch<'a> {
+pub(crate) enum SenderMatch<'a> {
     /// The node's row in `pg_stat_replication`.
     Own(&'a SenderRow),
     /// The upstream has no WAL sender for it.
@@ -21,7 +21,7 @@ pub enum SenderMatch<'a> {
 
 impl<'a> SenderMatch<'a> {
     /// The row, if it is known.
-    pub fn row(self) -> Option<&'a SenderRow> {
+    pub(crate) fn row(self) -> Option<&'a SenderRow> {
         match self {
             Self::Own(row) => Some(row),
             Self::None | Self::Ambiguous => None,

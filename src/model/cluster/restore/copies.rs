@@ -11,7 +11,7 @@ use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersec
 use crate::{Group, Lsn, ModelMut, NodeName, Stamp};
 
 /// Makes a node a restored copy. It should have the writes that are acknowledged by now, up to its target.
-pub fn begin(model: &mut ModelMut, name: &NodeName, by_hand: bool) {
+pub(crate) fn begin(model: &mut ModelMut, name: &NodeName, by_hand: bool) {
     let restore = Restore {
         node: name.clone(),
         backup: None,
@@ -38,7 +38,7 @@ pub fn begin(model: &mut ModelMut, name: &NodeName, by_hand: bool) {
 }
 
 /// Follows a node's new sample; `before` is the previous one. Returns None unless the node is a restored copy.
-pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Option<FollowUp> {
+pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Option<FollowUp> {
     let node = model.node(name)?;
     let Some(setup) = node.setup() else {
         return node.is_restored.then(FollowUp::default);
@@ -124,7 +124,7 @@ fn record_restore_by_hand(model: &mut ModelMut, name: &NodeName) {
 
 /// Records what the node's last sample shows. Returns whether its writes are to be counted now, because recovery has
 /// stopped at a new position; None if the node has no sample or no restore.
-pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
+pub(crate) fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
     let now = model.shared.now;
     let sample = model.node(name)?.sample.clone()?;
     let has_low_setting = model.node(name)?.shortfall.is_some();
@@ -166,7 +166,7 @@ pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
 }
 
 /// Records what was read from a restored copy by an operation that started at `since`.
-pub fn record_reading(model: &mut ModelMut, name: &NodeName, since: Stamp, reading: &CopyReading) {
+pub(crate) fn record_reading(model: &mut ModelMut, name: &NodeName, since: Stamp, reading: &CopyReading) {
     model.recovery.set_clock(since, reading.clock_us);
     let group = &*model.group;
     let Some(restore) = group.node(name).and_then(|node| group.restore_of(node)) else {

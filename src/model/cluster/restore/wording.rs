@@ -14,7 +14,7 @@ use crate::vocabulary::durations::format_lab_time;
 use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_plural};
 use crate::{Lsn, Model, Node, NodeName, Stamp};
 
-pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
+pub(crate) fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
     let from = backup.map_or("a base backup".to_owned(), |name| format!("the backup {name}"));
     let text = format!(
         "{} is a restored copy: it is running archive recovery from {from}, separately from the cluster",
@@ -31,7 +31,7 @@ pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (To
     }
 }
 
-pub fn describe_promotion(name: &NodeName, timeline: u32) -> String {
+pub(crate) fn describe_promotion(name: &NodeName, timeline: u32) -> String {
     format!(
         "{name} has ended recovery, and is accepting writes on its own timeline {timeline}. The clients won't move \
          there"
@@ -39,7 +39,7 @@ pub fn describe_promotion(name: &NodeName, timeline: u32) -> String {
 }
 
 /// The result of a restore, as sentences without full stops: the counts of writes first, then where recovery stopped, then what to do next.
-pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> (Tone, Vec<String>) {
+pub(crate) fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> (Tone, Vec<String>) {
     let name = &restore.node;
     let (mut tone, counts) = match (&restore.writes, &reading.rows) {
         (Some(writes), _) if writes.missing > 0 => {
@@ -237,7 +237,7 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 }
 
 /// Why the server of a restore ended, by its log; None if that doesn't say.
-pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
+pub(crate) fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
     let node = model.node(&request.node)?;
     let error = node.errors.last(Activity::Running)?;
     let fatal = error.message();
@@ -320,7 +320,12 @@ fn describe_unreached_target(
 }
 
 /// The abandoned branches that may have what a finished restore was meant to get. `asked` is when it began.
-pub fn describe_other_branches(model: Model, request: &RestoreRequest, restore: &Restore, asked: Stamp) -> Vec<String> {
+pub(crate) fn describe_other_branches(
+    model: Model,
+    request: &RestoreRequest,
+    restore: &Restore,
+    asked: Stamp,
+) -> Vec<String> {
     // A position or a transaction ID beyond the fork exists on both branches, with different contents.
     let is_ambiguous = matches!(
         request.target,

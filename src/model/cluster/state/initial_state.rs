@@ -20,7 +20,7 @@ use crate::cluster::work::ledger::Ledger;
 use crate::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
-pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
+pub(crate) fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.init_groups(config.topology.groups());
     lab.shared.rules = Rules::of(&config);
     lab.shared.lab = config.lab;
@@ -119,7 +119,7 @@ impl ModelMut<'_> {
 }
 
 /// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
-pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
+pub(crate) fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
     let OpOutput::BroughtUp {
         ms,
         postgres,

@@ -12,9 +12,9 @@ const CONFIRMED_MS: u64 = 2_500;
 /// On a busy machine, one or two readings may time out.
 const RETRIED_MS: u64 = 6_000;
 
-pub const SHOW_WAITS: &str = r#"psql -c "SELECT pid, backend_type, application_name, state, wait_event, pg_blocking_pids(pid), xact_start FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Activity' AND state IS DISTINCT FROM 'idle'""#;
-pub const SHOW_SUBSCRIPTIONS: &str = r#"psql -x -c "SELECT subname, pid, received_lsn, last_msg_receipt_time FROM pg_stat_subscription" -c "SELECT * FROM pg_stat_subscription_stats""#;
-pub const SHOW_MEMBERS: &str = "patronictl list";
+pub(crate) const SHOW_WAITS: &str = r#"psql -c "SELECT pid, backend_type, application_name, state, wait_event, pg_blocking_pids(pid), xact_start FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Activity' AND state IS DISTINCT FROM 'idle'""#;
+pub(crate) const SHOW_SUBSCRIPTIONS: &str = r#"psql -x -c "SELECT subname, pid, received_lsn, last_msg_receipt_time FROM pg_stat_subscription" -c "SELECT * FROM pg_stat_subscription_stats""#;
+pub(crate) const SHOW_MEMBERS: &str = "patronictl list";
 const COUNT_WRITES: &str =
     r#"psql -c "SELECT count(*) FROM replab.writes" -c "SELECT subname, subsynccommit FROM pg_subscription""#;
 const SHOW_SENDER: &str = r#"psql -c "SELECT sender_host, sender_port, flushed_lsn FROM pg_stat_wal_receiver""#;

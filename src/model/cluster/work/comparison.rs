@@ -197,11 +197,11 @@ mod by_column {
 
     use super::ComparisonColumn;
 
-    pub fn serialize<S: Serializer>(values: &[(ComparisonColumn, f64)], to: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(values: &[(ComparisonColumn, f64)], to: S) -> Result<S::Ok, S::Error> {
         to.collect_map(values.iter().map(|(column, value)| (column, value)))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(ComparisonColumn, f64)>, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(ComparisonColumn, f64)>, D::Error> {
         from.deserialize_map(ValuesVisitor)
     }
 

@@ -11,7 +11,7 @@ use crate::{LabStage, Model, ModelMut, Node, NodeName};
 const FRESHNESS_MARGIN_BYTES: u64 = 64 * 1024;
 
 /// Sends the readers their targets, if those have changed.
-pub fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
+pub(crate) fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
     let targets = match &model.readers.plan {
         Some(plan) if model.shared.stage == LabStage::Live && !model.shared.is_resetting() => {
             read_targets(model.view(), plan)

@@ -15,7 +15,7 @@ const HEARTBEAT_INTERVAL_S: f64 = 0.1;
 const WAL_WRITER_DELAY_S: f64 = 0.2;
 
 /// Adds writes to the ledger, before they are sent.
-pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
+pub(crate) fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
     model.ledger.record_attempts(ranges);
     for writes in ranges {
         model.group.writer.log.record(model.shared.now, *writes, None);
@@ -24,7 +24,7 @@ pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 }
 
 /// Adds answers to the ledger.
-pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
+pub(crate) fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
     model.place_acks(answers);
     model.ledger.had_unflushed_commits |= model.writer.plan.level == CommitLevel::Off;
@@ -51,7 +51,7 @@ fn split_brain_behind_acks(model: Model) -> Option<String> {
 }
 
 /// Records the writer's metrics, and adds a point to the charts.
-pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
+pub(crate) fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
     let seconds = pulse.interval_us as f64 / 1e6;
     let commits_per_s = if seconds > 0.0 {
         pulse.commits as f64 / seconds
@@ -84,7 +84,7 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
 
 /// Decides, at a sample of the primary, whether the writes acknowledged since its previous sample are guaranteed. They
 /// are only if both samples show the same rule, and nothing was changing it in between.
-pub fn resolve_guarantee(model: &mut ModelMut) {
+pub(crate) fn resolve_guarantee(model: &mut ModelMut) {
     let Some(sample) = model.primary_node().and_then(|n| n.sample.as_ref()) else {
         return;
     };

@@ -200,7 +200,7 @@ pub(super) fn on_rejoined(model: &mut ModelMut, id: OpId, name: &NodeName, outpu
 }
 
 /// Reports the rows that only the rejoining node has, before they are discarded.
-pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &WriteIds) {
+pub(crate) fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &WriteIds) {
     if stranded_ids.is_empty() {
         return;
     }

@@ -20,7 +20,7 @@ use crate::{Model, ModelMut, NodeName, Op, OpId};
 
 /// A usual command, as it works under Patroni.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ManagedCommand {
+pub(crate) enum ManagedCommand {
     Power(PowerAction, NodeName),
     Switchover(NodeName),
     Sync(SyncRule),

@@ -138,7 +138,7 @@ pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue 
 }
 
 /// A line of a log with its severity, as conditions see it.
-pub fn format_log_line(logged: &LogEntry) -> String {
+pub(crate) fn format_log_line(logged: &LogEntry) -> String {
     format!("{} {}", logged.line.severity, logged.line.text)
         .trim()
         .to_owned()

@@ -12,7 +12,7 @@ const POLL_INTERVAL_MS: u64 = 700;
 const SENTENCE_CHARS: usize = 200;
 
 /// Stores the answer to a goal's query, unless its step is over.
-pub fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, String>) -> Vec<Effect> {
+pub(crate) fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, String>) -> Vec<Effect> {
     let Some(script) = &mut lab.shared.script else {
         return Vec::new();
     };

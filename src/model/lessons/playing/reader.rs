@@ -8,7 +8,7 @@ use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Bookmark, Jump, MistakeKind, Step, StepProgress};
 
 /// Handles a playback key.
-pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
+pub(crate) fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
     match LessonRunner::for_active_lesson(lab) {
         Some(runner) => runner.apply_playback_key(key),
         None if key == Playback::Return => resume_lesson(lab),
@@ -19,7 +19,7 @@ pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
 }
 
 /// Continues an attempt from an earlier lab. The chapters before the bookmark don't count as skipped.
-pub fn resume_at_bookmark(lab: &mut Lab, bookmark: &Bookmark) -> Vec<Effect> {
+pub(crate) fn resume_at_bookmark(lab: &mut Lab, bookmark: &Bookmark) -> Vec<Effect> {
     let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
         return Vec::new();
     };

@@ -58,7 +58,7 @@ const RECOVERY_MS: u64 = 20_000;
 const QUOTE_CHARS: usize = 240;
 
 /// Stores the result of an experiment or a baseline, unless its step is over.
-pub fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailure>) -> Vec<Effect> {
+pub(crate) fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailure>) -> Vec<Effect> {
     if let Some(script) = lab.shared.lesson_mut()
         && script.goal.test.running == Some(run)
     {
@@ -68,7 +68,7 @@ pub fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailu
 }
 
 /// Notes that a command in one of the learner's shells has begun or ended.
-pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Effect> {
+pub(crate) fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Effect> {
     let now = lab.shared.now;
     if let Some(script) = lab.shared.lesson_mut() {
         script.goal.test.busy_shell = busy_shell;
@@ -78,7 +78,7 @@ pub fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Eff
 }
 
 /// Makes the test wait until the learner asks for it. A headless run has nobody to ask, so it only waits for a pause.
-pub fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
+pub(crate) fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
     let now = lab.shared.now;
     match lab.shared.lesson_mut() {
         Some(script) if script.is_interactive() => {

@@ -12,7 +12,7 @@ use crate::{Group, Lab, OpId};
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's
 /// action. Otherwise the cluster may no longer match the lesson, and the journal says what was expected and how to undo
 /// the command.
-pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
+pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
     let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
         return;
     };
@@ -101,7 +101,7 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
 }
 
 /// Records that a shell was opened: from now on the learner may change the cluster unseen.
-pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
+pub(crate) fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
     if let Some(script) = &mut lab.shared.script {
         script.learner_acted = true;
     }

@@ -20,11 +20,11 @@ use crate::windows::confirm::{ConfirmWindow, Confirmation};
 use crate::windows::cursor::{clamped_index, wrapped_index};
 use crate::windows::steps::StepsWindow;
 
-pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
+pub(crate) fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
     Ok(view.require_selected_node(model)?.name.clone())
 }
 
-pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
+pub(crate) fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
     model
         .shared
         .script
@@ -32,7 +32,7 @@ pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
         .ok_or_else(|| "no lesson is running".to_owned())
 }
 
-pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let action = if node.is_frozen() {
         PowerAction::Thaw
@@ -42,7 +42,7 @@ pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
     Ok(action.command_for(node.name.clone()))
 }
 
-pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn promote(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     if model.primary.as_ref() == Some(&node.name) && node.has_failed() {
         return Err(format!(
@@ -53,7 +53,7 @@ pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
     Ok(HandoverCommand::Promote(node.name.clone()).into())
 }
 
-pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     // Pressing the key twice must not undo it.
     let has_just_changed = node.state_set_by.is_some() && model.shared.now.ms_since(node.state_since) < DOUBLE_PRESS_MS;
@@ -69,7 +69,7 @@ pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
     Ok(action.command_for(node.name.clone()))
 }
 
-pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let name = node.name.clone();
     let Some(upstream) = topology::upstream(node).cloned() else {
@@ -95,7 +95,7 @@ pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command>
     Ok(command.into())
 }
 
-pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let name = node.name.clone();
@@ -113,7 +113,7 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     Ok(command.into())
 }
 
-pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
     let selected = selected_node_name(model, view)?;
     let free = (1..1_000)
         .filter_map(|n| format!("s{n}").parse::<NodeName>().ok())
@@ -125,14 +125,14 @@ pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
     Ok(MemberCommand::Add { name, from }.into())
 }
 
-pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
+pub(crate) fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
     if model.commits_awaiting_standby().is_empty() {
         return Err("no commit is waiting for a standby".to_owned());
     }
     Ok(RuleCommand::Cancel.into())
 }
 
-pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
+pub(crate) fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
     if !model.lab_faults().is_empty() {
         return Ok(Command::HEAL);
     }
@@ -143,7 +143,7 @@ pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
     })
 }
 
-pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.stage == LabStage::Live {
         Ok(Some(Intent::Past))
     } else {
@@ -151,14 +151,14 @@ pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
     }
 }
 
-pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if view.pair.is_none() {
         return Err("this lab hasn't joined a class (--join)".to_owned());
     }
     Ok(Some(Intent::Stuck))
 }
 
-pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(why) = why_next_step_is_blocked(model, view) {
         return Err(why);
     }
@@ -174,7 +174,7 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     Ok(Some(Intent::Play(playback)))
 }
 
-pub fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
+pub(crate) fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
     let Some(script) = &model.shared.script else {
         return running_lesson(model).err();
     };
@@ -204,7 +204,7 @@ pub fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
 }
 
 /// The keys that answer, change the pace or go to a chapter; None for other keys, and where no lesson plays.
-pub fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
+pub(crate) fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
     let script = model.shared.script.as_ref()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
     match key {
@@ -219,7 +219,7 @@ pub fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
     }
 }
 
-pub fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
@@ -229,14 +229,14 @@ pub fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<I
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
-pub fn test_repair(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn test_repair(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
     if running_lesson(model)?.experiments().is_empty() {
         return Err("there is no repair to test here".to_owned());
     }
     Ok(Some(Intent::Play(Playback::Test)))
 }
 
-pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     match script.current_step().map(|s| s.hints.len()) {
         Some(n) if n > script.hints || script.can_show_solution() => {
@@ -255,7 +255,7 @@ pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>
     }
 }
 
-pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if script.is_over() {
         return Err("the lesson is over".to_owned());
@@ -270,7 +270,7 @@ pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent
     Ok(Some(Intent::Play(Playback::Auto)))
 }
 
-pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(suggestions) = &mut view.suggestions {
         suggestions.is_hidden = !suggestions.is_hidden;
         return Ok(None);
@@ -288,7 +288,7 @@ pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option
     Ok(Some(Intent::Play(Playback::Leave)))
 }
 
-pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if !script.is_over() && view.class.is_none() && view.pair.is_none() {
         return Err("the lesson is not over yet; C shows what is left".to_owned());
@@ -307,7 +307,7 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     Ok(Some(Intent::Quit(QuitMode::Next(next))))
 }
 
-pub fn toggle_mouse_capture(view: &mut View) -> Intent {
+pub(crate) fn toggle_mouse_capture(view: &mut View) -> Intent {
     view.mouse = !view.mouse;
     let text = if view.mouse {
         "the mouse selects panels and nodes again"
@@ -318,7 +318,7 @@ pub fn toggle_mouse_capture(view: &mut View) -> Intent {
     Intent::Mouse(view.mouse)
 }
 
-pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     // An entry that the user has chosen comes first.
     if view.journal.is_none()
         && let Some(intent) = copy::next_shown_command(model, view)
@@ -337,7 +337,7 @@ pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Opt
     Ok(Some(intent))
 }
 
-pub fn select_next_group(lab: &Lab, view: &mut View) {
+pub(crate) fn select_next_group(lab: &Lab, view: &mut View) {
     if lab.group_count() < 2 {
         view.show_toast(Tone::Plain, "this lab has one group");
         return;
@@ -346,7 +346,7 @@ pub fn select_next_group(lab: &Lab, view: &mut View) {
     view.node = None;
 }
 
-pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
+pub(crate) fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.group_at(view.group);
     match view.focus {
         Panel::Cluster => select_node(lab, view, by),
@@ -373,7 +373,7 @@ pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
 }
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
-pub fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
+pub(crate) fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
     if view.focus == Panel::Cluster && lab.shared.script.is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
@@ -398,7 +398,7 @@ fn select_node(lab: &Lab, view: &mut View, by: isize) {
     }
 }
 
-pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
+pub(crate) fn move_focus(lab: &Lab, view: &mut View, by: isize) {
     let mut panels = Panel::all_available(lab.first_group());
     // After the lesson's text and the cluster comes the panel that the lesson shows.
     let shown = layout::lesson::highlighted_so_far(lab.group_at(view.group)).next();
@@ -410,7 +410,7 @@ pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
     view.focus_on(panels[wrapped_index(current, by, panels.len())]);
 }
 
-pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
+pub(crate) fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
     if view.focus == Panel::Journal {
         view.windows
             .push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
@@ -420,7 +420,7 @@ pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
 }
 
 /// Unless the user has focused another panel, the one that the lesson points at is maximised.
-pub fn toggle_zoom(lab: &Lab, view: &mut View) {
+pub(crate) fn toggle_zoom(lab: &Lab, view: &mut View) {
     if view.zoom {
         return view.close_zoom();
     }
@@ -437,7 +437,7 @@ pub fn toggle_zoom(lab: &Lab, view: &mut View) {
     view.zoom = true;
 }
 
-pub fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
+pub(crate) fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
     let is_leaving_trace = view.focus == Panel::Trace && lab.shared.script.is_none();
     if view.zoom || view.large {
         view.close_zoom();

@@ -11,7 +11,7 @@ pub(crate) struct Mentions(BTreeSet<String>);
 
 impl Mentions {
     /// What the lesson mentions now.
-    pub fn in_current_lesson(model: Model) -> Self {
+    pub(crate) fn in_current_lesson(model: Model) -> Self {
         let Some(script) = &model.shared.script else {
             return Self(BTreeSet::new());
         };
@@ -29,7 +29,7 @@ impl Mentions {
         Self(words)
     }
 
-    pub fn contains(&self, name: &str) -> bool {
+    pub(crate) fn contains(&self, name: &str) -> bool {
         self.0.contains(name)
     }
 }

@@ -11,7 +11,7 @@ use crate::theme::Theme;
 
 impl NodeTree<'_> {
     /// The state of a node's link to its upstream.
-    pub fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
+    pub(super) fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
         let model = self.model;
         let node = self.node(branch_index);
         let Some(standby) = self.standby_status(branch_index) else {
@@ -29,7 +29,7 @@ impl NodeTree<'_> {
     }
 
     /// Whether a node's link to its upstream has a fault.
-    pub fn has_upstream_link_fault(&self, branch_index: usize) -> bool {
+    pub(super) fn has_upstream_link_fault(&self, branch_index: usize) -> bool {
         let node = self.node(branch_index);
         let links = &self.model.shared.links;
         let has_fault = |upstream: &NodeName| links.has_fault(&upstream.clone().into(), &node.name.clone().into());
@@ -37,7 +37,7 @@ impl NodeTree<'_> {
     }
 
     /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
-    pub fn upstream_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+    pub(super) fn upstream_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
         let node = self.node(branch_index);
         let upper_end = LinkEnd::Node(node.upstream.clone()?);
         let lower_end = LinkEnd::Node(node.name.clone());
@@ -46,7 +46,7 @@ impl NodeTree<'_> {
     }
 
     /// What is wrong between the clients and a node; else the distance, if they write to that node.
-    pub fn client_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+    pub(super) fn client_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
         let name = &self.node(branch_index).name;
         let node_end = LinkEnd::Node(name.clone());
         let is_used = self.model.writer.writes_to(name);
@@ -69,15 +69,15 @@ pub(super) enum StreamState {
 }
 
 impl StreamState {
-    pub fn is_live(self) -> bool {
+    pub(super) fn is_live(self) -> bool {
         matches!(self, Self::Live { .. })
     }
 
-    pub fn is_busy(self) -> bool {
+    pub(super) fn is_busy(self) -> bool {
         matches!(self, Self::Live { is_busy: true })
     }
 
-    pub fn label(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Live { .. } | Self::Cut => "",
             Self::Silent => "silent",
@@ -85,7 +85,7 @@ impl StreamState {
         }
     }
 
-    pub fn style(self, theme: &Theme) -> Style {
+    pub(super) fn style(self, theme: &Theme) -> Style {
         match self {
             Self::Live { .. } => theme.good,
             Self::Silent => theme.warn,

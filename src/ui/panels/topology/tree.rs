@@ -24,7 +24,7 @@ pub(super) struct NodeTree<'a> {
 }
 
 impl<'a> NodeTree<'a> {
-    pub fn of(model: Model<'a>) -> Self {
+    pub(super) fn of(model: Model<'a>) -> Self {
         let nodes = &model.group.nodes;
         let mut tree = Self {
             model,
@@ -66,11 +66,11 @@ impl<'a> NodeTree<'a> {
         }
     }
 
-    pub fn node(&self, branch_index: usize) -> &'a Node {
+    pub(super) fn node(&self, branch_index: usize) -> &'a Node {
         self.branches[branch_index].node
     }
 
-    pub fn standby_status(&self, branch_index: usize) -> Option<&StandbyStatus> {
+    pub(super) fn standby_status(&self, branch_index: usize) -> Option<&StandbyStatus> {
         self.standbys
             .get_or_init(|| self.model.lags())
             .iter()
@@ -78,12 +78,12 @@ impl<'a> NodeTree<'a> {
     }
 
     /// A standby's `sync_state`, if commits may wait for it: "sync" or "quorum".
-    pub fn sync_word(&self, branch_index: usize) -> Option<&'static str> {
+    pub(super) fn sync_word(&self, branch_index: usize) -> Option<&'static str> {
         let state = self.standby_status(branch_index)?.sync_state?;
         matches!(state, SyncState::Sync | SyncState::Quorum).then(|| state.word())
     }
 
-    pub fn is_selected(&self, branch_index: usize, view: &View) -> bool {
+    pub(super) fn is_selected(&self, branch_index: usize, view: &View) -> bool {
         view.selected_node_in_group(self.model) == Some(&self.node(branch_index).name)
     }
 }

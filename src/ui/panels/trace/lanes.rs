@@ -86,13 +86,13 @@ pub(super) fn decides_commit(trace: &CommitTrace, standby: &NodeName) -> bool {
 
 impl<'a> Lanes<'a> {
     /// Columns that a trace needs for all its lanes.
-    pub fn min_width(trace: &CommitTrace) -> u16 {
+    pub(super) fn min_width(trace: &CommitTrace) -> u16 {
         width_with_times(&min_gaps(trace, &trace.plan.standbys.iter().collect::<Vec<_>>()))
     }
 
     /// Spreads the lanes over `area`. If not all fit, those stay that the commit waits for, and those of the `selected`
     /// arrow.
-    pub fn new(trace: &'a CommitTrace, selected: Option<&TraceEvent>, area: Rect) -> Self {
+    pub(super) fn new(trace: &'a CommitTrace, selected: Option<&TraceEvent>, area: Rect) -> Self {
         let rank = |node: &NodeName| {
             let releases = trace.releasing_reply().and_then(TraceEvent::standby) == Some(node);
             (!releases, !decides_commit(trace, node), !is_synchronous(trace, node))
@@ -141,12 +141,12 @@ impl<'a> Lanes<'a> {
     }
 
     /// The column of a node's lane, or of the client's; None if it has none.
-    pub fn x_of(&self, node: Option<&NodeName>) -> Option<u16> {
+    pub(super) fn x_of(&self, node: Option<&NodeName>) -> Option<u16> {
         self.columns.iter().find(|(owner, _)| *owner == node).map(|(_, x)| *x)
     }
 
     /// Each lane's name, with its role and region as far as they fit.
-    pub fn draw_captions(&self, buf: &mut Buffer, line: Rect, trace: &CommitTrace, theme: &Theme) {
+    pub(super) fn draw_captions(&self, buf: &mut Buffer, line: Rect, trace: &CommitTrace, theme: &Theme) {
         for (at, &(node, x)) in self.columns.iter().enumerate() {
             let standby = trace.plan.standbys.iter().find(|standby| Some(&standby.node) == node);
             let (role, style) = match (node, standby) {
@@ -179,7 +179,7 @@ impl<'a> Lanes<'a> {
     }
 
     /// The lanes in one row. They are dotted where time is skipped, and the client's is heavy while it waits.
-    pub fn draw_lifelines(&self, buf: &mut Buffer, line: Rect, is_gap: bool, is_waiting: bool, theme: &Theme) {
+    pub(super) fn draw_lifelines(&self, buf: &mut Buffer, line: Rect, is_gap: bool, is_waiting: bool, theme: &Theme) {
         for (node, x) in &self.columns {
             let (symbol, style) = match node {
                 None if is_waiting => ("┃", theme.warn),
@@ -192,7 +192,14 @@ impl<'a> Lanes<'a> {
 
     /// Writes the first label that fits on an arrow's shaft: centred before the next lane if it fits there, so that
     /// labels line up.
-    pub fn draw_label(&self, buf: &mut Buffer, line: Rect, shaft: Range<u16>, labels: Vec<String>, style: Style) {
+    pub(super) fn draw_label(
+        &self,
+        buf: &mut Buffer,
+        line: Rect,
+        shaft: Range<u16>,
+        labels: Vec<String>,
+        style: Style,
+    ) {
         let Some(label) = prose::first_fitting(labels, shaft.len()) else {
             return;
         };
@@ -207,7 +214,7 @@ impl<'a> Lanes<'a> {
         widgets::draw_text_at(buf, line, shaft.start + spare / 2, line.y, &label, style);
     }
 
-    pub fn draw_note(&self, buf: &mut Buffer, line: Rect, note: &str, style: Style) {
+    pub(super) fn draw_note(&self, buf: &mut Buffer, line: Rect, note: &str, style: Style) {
         if self.has_notes {
             let x = self.time_x + TIME_WIDTH + 2;
             let note = prose::clip(note, usize::from(line.right().saturating_sub(x)));
@@ -215,7 +222,7 @@ impl<'a> Lanes<'a> {
         }
     }
 
-    pub fn draw_time(&self, buf: &mut Buffer, line: Rect, time: &str, style: Style) {
+    pub(super) fn draw_time(&self, buf: &mut Buffer, line: Rect, time: &str, style: Style) {
         let text = format!("{time:>0$}", usize::from(TIME_WIDTH));
         widgets::draw_text_at(buf, line, self.time_x, line.y, &text, style);
     }

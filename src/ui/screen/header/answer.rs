@@ -26,7 +26,7 @@ pub(super) struct Answer {
 
 impl Answer {
     /// The warning about an unsaved hand-in; else the answer to the last key; else the journal's news.
-    pub fn current(screen: &ScreenLayout, situation: &Situation, model: Model, view: &View) -> Option<Self> {
+    pub(super) fn current(screen: &ScreenLayout, situation: &Situation, model: Model, view: &View) -> Option<Self> {
         if let Some(why) = &view.hand_in_error {
             return Some(Self {
                 text: format!("✖ Your hand-in isn't saved: {why}. Keep the lab open while replab retries."),

@@ -33,7 +33,7 @@ impl Headline {
     }
 
     /// `model` is the group that the situation is about.
-    pub fn of(situation: &Situation, model: Model) -> Self {
+    pub(crate) fn of(situation: &Situation, model: Model) -> Self {
         match situation {
             Situation::Stale(since) => {
                 let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
@@ -107,7 +107,7 @@ impl Headline {
     }
 
     /// The longest text that fits into so many columns.
-    pub fn text(&self, max_width: usize) -> String {
+    pub(crate) fn text(&self, max_width: usize) -> String {
         match prose::first_fitting(&self.texts, max_width) {
             Some(text) => text.clone(),
             None => prose::shortened(self.texts.last().map_or("", String::as_str), max_width),

@@ -6,8 +6,8 @@ use super::Shell::{self, Own, OwnIfRunning, Source, SourceIfSlotIsLost, SourceUn
 
 type Line = (Shell, &'static str);
 
-pub const START_AS_STANDBY: &str = "test -f $PGDATA/standby.signal && pg_ctl start";
-pub const COMMENT_OUT_TARGET: &str =
+pub(crate) const START_AS_STANDBY: &str = "test -f $PGDATA/standby.signal && pg_ctl start";
+pub(crate) const COMMENT_OUT_TARGET: &str =
     "sed -E -i.bak '/^recovery_target(_time|_name|_lsn|_xid)?[ =]/s/^/#/' $PGDATA/postgresql*.conf";
 
 const STOP: Line = (OwnIfRunning, "pg_ctl stop");
@@ -49,16 +49,16 @@ const DROP_UNUSED_SLOTS: Line = (
 );
 
 /// The lab's replication role has its password in `~/.pgpass`. Slot synchronization needs a `dbname`.
-pub const REPOINT: &[Line] = &[(
+pub(crate) const REPOINT: &[Line] = &[(
     Own,
     r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" -c "SELECT pg_reload_conf()""#,
 )];
 
-pub const USE_OWN_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT];
+pub(crate) const USE_OWN_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT];
 
-pub const REPOINT_WITH_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT, REPOINT[0]];
+pub(crate) const REPOINT_WITH_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT, REPOINT[0]];
 
-pub const REBUILD: &[Line] = &[
+pub(crate) const REBUILD: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     STOP,
@@ -73,7 +73,7 @@ pub const REBUILD: &[Line] = &[
 ];
 
 /// Like [`REBUILD`], but the settings of another cluster wouldn't suit a standby of this one.
-pub const REPLACE_CLUSTER: &[Line] = &[
+pub(crate) const REPLACE_CLUSTER: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     STOP,
@@ -82,7 +82,7 @@ pub const REPLACE_CLUSTER: &[Line] = &[
     (Own, START_AS_STANDBY),
 ];
 
-pub const COPY_INTO_EMPTY: &[Line] = &[
+pub(crate) const COPY_INTO_EMPTY: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     COPY_WITH_SOURCES_SETTINGS,
@@ -90,7 +90,7 @@ pub const COPY_INTO_EMPTY: &[Line] = &[
 ];
 
 /// For a stopped server that can follow its source, but may have that one's settings, as after `pg_rewind`.
-pub const START_COPY_AS_STANDBY: &[Line] = &[
+pub(crate) const START_COPY_AS_STANDBY: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     (
@@ -102,7 +102,7 @@ pub const START_COPY_AS_STANDBY: &[Line] = &[
 ];
 
 /// For a former primary that is down. A rewind removes its slots, but if there is nothing to rewind, they remain.
-pub const REWIND: &[Line] = &[
+pub(crate) const REWIND: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     (Source, "psql -c CHECKPOINT"),

@@ -47,8 +47,8 @@ const APPLY: KnownError = KnownError {
     ..STREAMING
 };
 
-pub const START_SERVER: &str = "pg_ctl start";
-pub const RESTART_SERVER: &str = "pg_ctl restart";
+pub(crate) const START_SERVER: &str = "pg_ctl start";
+pub(crate) const RESTART_SERVER: &str = "pg_ctl restart";
 const START: (Shell, &str) = (Own, START_SERVER);
 const TURN_ON_HOT_STANDBY: (Shell, &str) = (Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf");
 
@@ -98,7 +98,7 @@ const SHOW_CONFLICTS: &[(Shell, &str)] = &[(
 const SHOW_RESTORE_COMMAND: (Shell, &str) = (Own, "postgres -C restore_command; ls $ARCHIVE | tail");
 
 /// Replaces the row of this name if the timeline comes from the archive, and the node's source isn't on it.
-pub const ABANDONED_TIMELINE: KnownError = KnownError {
+pub(crate) const ABANDONED_TIMELINE: KnownError = KnownError {
     name: CauseName::TimelineNotAChild,
     explanation: "The archive has the history file of timeline {timeline}, but {source} isn't on that timeline, so a \
         new base backup would fail in the same way. With `current`, {node} stays on its own timeline, but it won't \

@@ -45,13 +45,13 @@ static MIRRORS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
 });
 
 /// Whether the next release has a wanted version, and the machine's own sources don't. Uses no network.
-pub fn is_needed_for(wanted: VersionRequirement) -> bool {
+pub(crate) fn is_needed_for(wanted: VersionRequirement) -> bool {
     let own = offered_majors();
     wanted.accepts(MAJOR) && !own.is_empty() && require_one_of(own, wanted).is_err() && !MIRRORS.is_empty()
 }
 
 /// Unpacks PostgreSQL into `dir`, which can't be moved afterwards. Returns the subdirectory with its programs.
-pub async fn fetch(client: &PackageClient, lock: &File, dir: &Path) -> Result<PathBuf> {
+pub(crate) async fn fetch(client: &PackageClient, lock: &File, dir: &Path) -> Result<PathBuf> {
     let apt = Apt { client, lock, dir };
     apt.create_dirs()?;
     let source = |mirror| format!("deb [signed-by={KEYRING} target=Packages] {mirror} {RELEASE} main\n");

@@ -30,13 +30,13 @@ pub(super) struct WalScale {
 }
 
 impl WalScale {
-    pub fn new(end: u64, min_span: u64, largest_lag: u64) -> Self {
+    pub(super) fn new(end: u64, min_span: u64, largest_lag: u64) -> Self {
         let span = min_span.saturating_add(largest_lag).saturating_add(largest_lag / 4);
         Self { end, span }
     }
 
     /// Each extent comes with whether the scale must cover it.
-    pub fn of_wal(model: Model, extents: impl Iterator<Item = (WalExtent, bool)>) -> Self {
+    pub(super) fn of_wal(model: Model, extents: impl Iterator<Item = (WalExtent, bool)>) -> Self {
         let rates = model.primary_node().map(|primary| primary.wal_rates);
         // A checkpoint only raises one of the two rates.
         let bytes_per_s = rates.map_or(0, |[last, previous]| last.min(previous));
@@ -68,11 +68,11 @@ impl WalScale {
     }
 
     /// How many of `width` columns a bar fills that ends at this position.
-    pub fn columns(&self, position: u64, width: u16) -> u16 {
+    pub(super) fn columns(&self, position: u64, width: u16) -> u16 {
         self.exact_columns(position, width).max(width.div_ceil(8))
     }
 
-    pub fn is_off_scale(&self, position: u64, width: u16) -> bool {
+    pub(super) fn is_off_scale(&self, position: u64, width: u16) -> bool {
         self.exact_columns(position, width) < self.columns(position, width)
     }
 
@@ -109,7 +109,7 @@ pub(super) struct Emphasis {
 
 impl BarShape {
     /// A bar that is solid up to this position.
-    pub fn up_to(position: u64, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
+    pub(super) fn up_to(position: u64, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
         let extent = WalExtent {
             end: Lsn(position),
             replayed: Lsn(position),
@@ -118,7 +118,7 @@ impl BarShape {
         Self::of(extent, scale, width, emphasis)
     }
 
-    pub fn of(extent: WalExtent, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
+    pub(super) fn of(extent: WalExtent, scale: &WalScale, width: u16, emphasis: Emphasis) -> Self {
         if let Some(fork) = extent.fork
             && (extent.end > fork || emphasis.has_lost_writes)
         {

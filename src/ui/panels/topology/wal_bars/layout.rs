@@ -136,7 +136,7 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    pub fn new(lab: &Lab, width: u16, conflict: u16) -> Self {
+    pub(super) fn new(lab: &Lab, width: u16, conflict: u16) -> Self {
         let has_groups = lab.group_count() > 1;
         let has_links = !has_groups || lab.groups.iter().any(|group| group.nodes.len() > 1);
         // Several bars need more columns than one, so the clients' words go first.
@@ -161,7 +161,7 @@ impl Columns {
         }
     }
 
-    pub fn divide(&self, lines: Rect) -> RowAreas {
+    pub(super) fn divide(&self, lines: Rect) -> RowAreas {
         let (clients, rest) = split_columns(lines, self.clients);
         let (server, link) = split_right(rest, self.link);
 

@@ -156,7 +156,7 @@ pub(super) struct Origins<'a> {
 }
 
 impl<'a> Origins<'a> {
-    pub fn of(lab: &'a Lab) -> Self {
+    pub(super) fn of(lab: &'a Lab) -> Self {
         let is_followed = |status: &&SubscriptionStatus| {
             is_arriving(status, lab.first_group()) && failure_of(publisher(lab, status)).is_none()
         };
@@ -184,7 +184,14 @@ impl<'a> Origins<'a> {
     }
 
     /// The column at which a write of this group is in a primary's bars; None if they have no bar for it.
-    pub fn column_of_write(&self, line: Rect, from: Model, to: Model, sent_at: Stamp, theme: &Theme) -> Option<u16> {
+    pub(super) fn column_of_write(
+        &self,
+        line: Rect,
+        from: Model,
+        to: Model,
+        sent_at: Stamp,
+        theme: &Theme,
+    ) -> Option<u16> {
         if self.has_one_bar() {
             return None;
         }
@@ -207,7 +214,7 @@ impl<'a> Origins<'a> {
     }
 
     /// Names the bars in `line`. The words before the names are to the left of it, from column `left` on.
-    pub fn draw_heading(&self, buf: &mut Buffer, line: Rect, left: u16, theme: &Theme) {
+    pub(super) fn draw_heading(&self, buf: &mut Buffer, line: Rect, left: u16, theme: &Theme) {
         if self.has_one_bar() {
             let text = prose::first_fitting(["the writes that it gets last", "slowest"], line.width.into());
             return draw_text_at(buf, line, line.x, line.y, text.unwrap_or_default(), theme.dim);
@@ -228,7 +235,7 @@ impl<'a> Origins<'a> {
     }
 
     /// Draws the bars of this group's primary.
-    pub fn render(&self, buf: &mut Buffer, row: &Row, model: Model, theme: &Theme) {
+    pub(super) fn render(&self, buf: &mut Buffer, row: &Row, model: Model, theme: &Theme) {
         let origins = self
             .lab
             .iter()
