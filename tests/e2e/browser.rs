@@ -1,16 +1,19 @@
 //! Pages in a real browser: a lesson from a file, a report, the course, and a class that follows live.
 
 use std::path::Path;
+use std::process::Command;
 
 use replab_model::cluster::network::links::DirectionFaults;
 use replab_recording::{RecordingIndex, shipped};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults};
+use replab_runtime::install::find_in_path;
 use replab_scenario::SHIPPED;
 use serde_json::json;
 
 use crate::e2e::share::{LESSON, Shared, lesson};
 use crate::support::browser::{Browser, has_chromium};
 use crate::support::env::{Backend, TestEnv};
+use crate::support::skip::require;
 use crate::support::terminal::Terminal;
 
 const TEXT: &str = "document.querySelector('article:not([hidden])')";
@@ -413,4 +416,31 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     projector.until_text("This lesson isn't over");
     projector.keys("y");
     pinned.until_text("Once more");
+}
+
+#[lab_test(extended)]
+fn the_manuals_search_lists_guides_before_design_decisions() {
+    if !has_chromium() || !require(find_in_path("micromamba").is_some(), "needs micromamba") {
+        return;
+    }
+    let env = TestEnv::prepared(Backend::Process);
+    let mut build = Command::new("bash");
+    build.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/book"));
+    assert!(build.arg(env.path().join("book")).status().unwrap().success());
+
+    // Both words are in the titles of decisions.
+    let mut browser = Browser::start((1280, 800));
+    for word in ["sidecar", "sampling"] {
+        browser.open(&format!("{}?search={word}", url(&env, "book/index.html")));
+        let links = "[...document.querySelectorAll('#mdbook-searchresults a')]";
+        browser.until(&format!("{links}.length > 0"));
+
+        let found = browser.eval(&format!("{links}.map(link => link.href.includes('/decisions/'))"));
+        let is_decision: Vec<bool> = serde_json::from_value(found).unwrap();
+        assert!(is_decision.is_sorted(), "{word}: {is_decision:?}");
+        assert!(
+            !is_decision[0] && is_decision.contains(&true),
+            "{word}: {is_decision:?}"
+        );
+    }
 }
