@@ -1,12 +1,17 @@
 #!/bin/sh
-# Makes some pictures of tour.md, patroni.md and replication.md from recordings of real clusters. After recording one of their lessons again,
-# adjust the moments, and the figures in replication.md.
-# tests/e2e/screenshots.rs takes all other pictures.
-#
-#   docs/pictures/make.sh target/release/replab
+# Makes all the pictures of the manual and the README. It needs Docker, and an idle machine.
+# Some come from live labs, so the texts quote no numbers from those. The others come from recordings: after recording one of
+# their lessons again, adjust the moments below, and the figures in the texts.
 set -eu
-replab=$(readlink -f "$1")
 cd "$(dirname "$0")"
+cargo build --package replab
+replab=${CARGO_TARGET_DIR:-../../target}/debug/replab
+
+# A picture that this script doesn't make becomes a broken link, which .ci/book reports.
+rm -f ./*.svg
+
+# sandbox.svg and screen-*.svg; see tests/e2e/screenshots.rs.
+(cd ../.. && cargo test --test postgres -- --ignored pictures_of_the_main_screens)
 
 # One commit under FIRST 1 and under ANY 1.
 "$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 9.7s -o trace.svg
