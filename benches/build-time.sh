@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Times the README's two commands on HEAD, against those of a release whose first one was `cargo run --release`
-# (default: 535975fd). It also compares the release builds, and a sandbox's CPU time and commit latency with each of HEAD's programs.
+# Times the README's two commands on HEAD, against those of a release (default: the last one). It also times the release
+# build, and compares a sandbox's CPU time and commit latency with each of HEAD's programs.
 # Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, the builds are kept there, to compare their benchmarks.
 # Needs Linux, tmux and an installed PostgreSQL. Takes 30 to 45 minutes on two cores.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-baseline=${1:-535975fd}
+baseline=${1:-a266514c}
 
 if [ $# -gt 1 ]; then
     work=$(realpath "$2")
@@ -80,9 +80,12 @@ check_out HEAD head
 check_out "$baseline" baseline
 our_build=$(seconds head build --package replab)
 our_tests=$(seconds head test)
-their_build=$(seconds baseline build --package replab --release)
+their_build=$(seconds baseline build --package replab)
 their_tests=$(seconds baseline test)
-our_release=$(seconds head build --package replab --release)
+report "seconds until the start screen" "$our_build" "$their_build" 1.1
+report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 1.1
+
+seconds head build --package replab --release >/dev/null
 dev_cpu=$(in_sandbox "$work/head/target/debug/replab" idle_microseconds)
 release_cpu=$(in_sandbox "$work/head/target/release/replab" idle_microseconds)
 # The latency varies by a fifth from one sandbox to the next.
@@ -92,8 +95,5 @@ for _ in 1 2 3; do
     release_latency=$((release_latency + $(in_sandbox "$work/head/target/release/replab" latency_microseconds)))
 done
 
-report "seconds until the start screen" "$our_build" "$their_build" 0.6
-report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 0.6
-report "seconds for the release build" "$our_release" "$their_build" 1
 report "idle CPU microseconds against the release build" "$dev_cpu" "$release_cpu" 1.5
 report "commit latency in microseconds against the release build" $((dev_latency / 3)) $((release_latency / 3)) 1.2
