@@ -1,5 +1,5 @@
 //! All benches, in one program, so that they are built once: `cargo bench -p replab-benches -- NAME [WORD...] [--rounds
-//! N]`. docs/development/testing.md says what each measures.
+//! N]`. benches/README.md says what each measures.
 
 #![expect(unreachable_pub, reason = "a benchmark program exports nothing")]
 

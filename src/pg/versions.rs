@@ -1,4 +1,22 @@
 //! Which versions of PostgreSQL a lab works with.
+//!
+//! # Adding a version
+//!
+//! 1. Extend `SUPPORTED` in this file. Update the unit test here and the warning in `tests/e2e/cli.rs`,
+//!    which both use the next version as an unsupported one. The default version is `POSTGRES` in `src/model/lib.rs`.
+//!    Extend `FETCHABLE` once conda-forge has the version.
+//! 2. Merge the version's `pg_settings` into `src/scenario/settings.tsv`; `src/scenario/settings.rs` describes the
+//!    columns. Add settings that run programs or load code to `FORBIDDEN_SETTINGS`.
+//! 3. Map the version to a Debian suite in `choose_suite` in `assets/image/build.sh`. Update the help of `image build`
+//!    in `src/cli.rs`, and add an image test in `tests/postgres/docker_runtime/images.rs`.
+//! 4. Add a test to `on_backends!` and a field to `BackendTiers`, both in `tests/support/backends.rs`. Add the version
+//!    to `OTHER_VERSIONS` in `tests/postgres/generated/lessons.rs`. Tests that declare a tier for the previous version
+//!    should declare one for the new version too.
+//! 5. Run `cargo test --release --test postgres -- --extended --all-combinations docker-NN in_docker_NN`. Where
+//!    behaviour differs, branch on the major version in `src/pg/sql.rs`, or use `since` and `until` in lesson steps.
+//!    Record the difference in `docs/reference/facts.md`.
+//! 6. Update the versions in the README, `assets/image/README.md`, `docs/reference/scenario-format.md` and
+//!    `tests/postgres/generated.rs`.
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -9,6 +9,9 @@
 # Kept in REPLAB_ENGINES (else ~/.cache/replab-engines): the unpacked packages, and for each engine its images. Nothing of this machine's
 # own engines, firewall or packages is touched. Exit status 4: it can't run here, and the last line says why.
 #
+# It needs root, apt with a Debian archive, and cgroup v1, alone or together with v2. With v2 alone, the tests that use it are skipped, even
+# with CI=true. They keep its files in target/tmp/engines.
+#
 # docker-28-far is reached as one on another machine is, too: by ssh://root@127.0.0.1/run/engine.sock, and by tcp://127.0.0.1:2376 with the
 # certificates in $FAR_KEYS. ssh://root@stranger has another host's key, and ssh://root@nobody is asked for a key that it doesn't take.
 set -euo pipefail

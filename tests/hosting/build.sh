@@ -3,6 +3,8 @@
 # Usage: tests/hosting/build.sh lab|class [PROGRAM]
 #
 # With PROGRAM, the image gets that replab. Otherwise the Dockerfile compiles one, which takes several minutes.
+# In place of the Debian base image, it uses the tests' PostgreSQL image with PostgreSQL removed. With PROGRAM, it replaces the Rust image with
+# one whose `cargo` only installs that program. It builds from a copy of the checkout in which symbolic links are text files, as on Windows.
 # It needs the image replab/postgres:18 (`replab image build`).
 set -euo pipefail
 stage=$1 program=${2:+$(realpath "$2")}

@@ -6,6 +6,8 @@
 # When DIR/ready exists, `DIR/enter COMMAND...` runs a command in the cluster's network, with kubectl on its PATH.
 # The hub is then at http://10.77.0.1:8000, and takes any password. The nodes have the image IMAGE of this machine's Docker.
 #
+# The hub gives KubeSpawner the seat settings from the values file, without Helm.
+#
 # It needs root, cgroup v1, containerd and micromamba. CACHE_DIR keeps what it fetches.
 set -euo pipefail
 self=$(readlink -f "$0")

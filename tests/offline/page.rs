@@ -1,4 +1,6 @@
 //! A recording as a page for a browser: what is in it, and how large it is. tests/e2e/browser.rs plays it.
+//!
+//! With `REPLAB_ALL_PAGES=1` and `--nocapture`, they export every lesson, and print the average size of a page.
 
 use std::fs;
 use std::path::Path;

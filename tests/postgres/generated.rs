@@ -1,5 +1,22 @@
 //! The tests that are generated from data: lessons, case files, the fault matrix and seeds. Their programs inherit the
 //! test's output, which is shown on failure.
+//!
+//! BACKEND is `processes`, `docker-17`, `docker-18` or `docker-19`. Under Patroni, it is `patroni` or `patroni-18`.
+//!
+//! - `lesson/BACKEND/NAME`: a lesson, played by the binary. Exercises skip 17 and 19, and run once with each solution.
+//! - `lesson/image/NAME`: a lesson in the image (`docs/teaching/hosting.md`), offline and with a seat's resource
+//!   limits.
+//! - `case/BACKEND/NAME`: a file in `tests/cases`, as processes unless it needs PostgreSQL 16 or newer.
+//! - `matrix/BACKEND/FAULT/MODE`: one cell of the tables in `docs/reference/faults.md`.
+//! - `course/failure/NAME`, `course/healthy/NAME`: an entry of `tests/course/failures.toml`.
+//! - `relays/NAME`: lessons about links, and chaos seeds, with `--relays sidecar`.
+//! - `engine/ENGINE/NAME`: lessons on Docker 28 and Podman 4 and 5, including rootless, ssh and TLS.
+//! - `vm/MACHINE/NAME`: a lesson of the first stage, on an imitated Mac or WSL 2.
+//! - `oracle/BACKEND/SEED`: compares the screen, including the state line and the WAL bars, during chaos with what each
+//!   server returns to `psql` (`tests/postgres/oracle`).
+//! - `chaos/BACKEND/SEED`, `masters/docker-18/SEED`: a minute of `replab chaos`, with one primary or two.
+//! - `prediction/SITUATION`: the sandbox's numbers, compared with what a failover then loses.
+//! - `walk/LAB/SEED`: a random walk.
 
 mod cases;
 mod lessons;

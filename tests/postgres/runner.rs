@@ -1,5 +1,27 @@
 //! Runs this binary's tests as libtest would, but with tiers, timeouts and skips at run time (`support::skip`). Each
 //! test has its own process, whose output is shown only if it fails.
+//!
+//! Servers spend most of their time waiting, so the runner starts tests until there are nine servers per core, up to
+//! 36. `--test-threads N` allows N tests with 3N servers in all. The longest tests start first, according to
+//! `tests/postgres/durations.txt`. Tests that need the whole machine run last.
+//!
+//! Labs that run as processes keep their data in `/dev/shm`, if that holds at least 6 GiB and allows programs to run.
+//! This saves CPU time, and keeps one test's disk writes from stalling another test's commits. To test on a disk, set
+//! `TMPDIR=/tmp`.
+//!
+//! Chromium aborts its requests whenever Docker changes the machine's networks. A test that browses a server therefore
+//! runs only alongside tests that declare that they don't use Docker.
+//!
+//! A test times out after 30 minutes; `--timeout SECONDS` overrides that. A timeout, Ctrl-C or SIGTERM ends the test's
+//! processes and removes its labs. After a `kill -9`, run `replab clean`.
+//!
+//! If root uses `--short` or `--extended`, each test runs as `nobody`, through `tests/as-user.sh`. If a test turns out
+//! to need Docker or root, it exits and is restarted as root. Tests running as `nobody` keep their files in
+//! `target/tmp/nobody`. The script needs a mount namespace, so in an unprivileged container, start the tests as an
+//! ordinary user. With cgroup v1 and without systemd, a run started by root also moves into its own CPU cgroup, so that
+//! its servers don't starve its containers.
+//!
+//! For mutual exclusion between tests, use `lock` in `tests/support/env.rs`.
 
 mod cpu_share;
 mod declaration;

@@ -3,7 +3,18 @@
 //! A walk gives twelve random commands, some of them before the previous one has ended, and writes some rows of its
 //! own. In between, it compares every group's screen with SQL.
 //! It then repairs the cluster using only the lab's advice, and ends with the after-check and, if there is an archive, a
-//! restore. A failure prints the commands. docs/development/testing.md says how to replay them, and how to run other seeds.
+//! restore. It also checks that the lab blames each loss on the right change of primary.
+//!
+//! The seed's last digit selects the kind of lab. From seed 1000 on, a walk changes the primary two or three times
+//! instead of giving random commands. To run other seeds:
+//!
+//! ```sh
+//! REPLAB_WALK_SEEDS="$(seq 500 529)" cargo test --test postgres -- --extended walk/
+//! ```
+//!
+//! Which commands the lab accepts depends on timing, so a seed doesn't always repeat a walk. A failure therefore prints
+//! both `REPLAB_WALK_SEEDS` and `REPLAB_WALK_COMMANDS`. Set them to replay its commands, and keep a shortened list as a
+//! test in `tests/postgres/sandbox.rs`.
 
 mod changes;
 mod commands;

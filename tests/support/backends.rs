@@ -1,4 +1,8 @@
 //! Macros that turn one function into a test for each backend.
+//!
+//! `everywhere!` generates a test for each backend from one function. By default, the extended suite runs it as
+//! processes, and the repeats in Docker only run with `--all-combinations`. A row such as
+//! `switchover_loses_nothing [as_processes: Quick, in_docker_18: Short];` changes that.
 
 use crate::runner::Tier;
 

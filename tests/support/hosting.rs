@@ -1,4 +1,4 @@
-//! The images of `assets/hosting`, and containers of them. docs/development/testing.md says what the images are built on.
+//! The images of `assets/hosting`, and containers of them. `tests/hosting/build.sh` says what the images are built on.
 
 #![allow(dead_code, reason = "the tests and the bench use different parts")]
 

@@ -1,4 +1,18 @@
 //! The faults that each trial injects, and how the cluster is repaired afterwards.
+//!
+//! # Adding a trial
+//!
+//! 1. In `src/model/cluster/work/exam.rs`, append a `Trial` variant and a row of `TRIALS`, in the same order. The
+//!    command line takes its values from that table. Leave `DEFAULT_TRIAL_COUNT` as it is: another default trial would
+//!    change the order that each seed produces.
+//! 2. In this file, inject the fault in `inject_trial_fault`, and make sure that `repair_cluster`
+//!    undoes it. `TrialRoles::assign_for_trial` chooses the next primary, or says why the trial can't run.
+//! 3. In `await_fault_point`, choose the point in the protocol at which the fault starts, using a `Trap` from
+//!    `src/relay/tap.rs`.
+//! 4. `src/exam/evidence.rs` evaluates the application's recovery, and `src/exam/commits.rs` what it committed. Add the
+//!    suggested fix there.
+//! 5. Test it in `tests/model/exam.rs` and `tests/e2e/exam.rs`. Add it to `docs/applications/exam.md`, and to `TRIALS`
+//!    in `tests/clients/table.py`.
 
 use std::time::Duration;
 

@@ -5,6 +5,9 @@
 
 The containers are real. Only the ports of labs that were started through the new socket are forwarded.
 Press Enter to start a machine that is stopped, or to resume one that is paused.
+
+The proxy hides the bridges, and forwards host.docker.internal to replab's loopback listeners.
+machines.py says what else is different on each machine. It needs Python 3.10.
 """
 
 import argparse

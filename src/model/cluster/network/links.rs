@@ -1,5 +1,20 @@
 //! Links and their faults. Faults are kept for each direction between two ends, whether a connection exists now or only
 //! later.
+//!
+//! # Adding a link fault
+//!
+//! Follow the example of `Throttle`:
+//!
+//! 1. In this file, add a `LinkFaultKind` variant, and a `DirectionFaults` field with `#[serde(default)]`. Compiler
+//!    errors will lead you to `blocks` and `delays`, and to the fault's description, journal message and example. They
+//!    won't remind you of the remaining steps.
+//! 2. Add its row, with its properties, to `spellings!` in `src/model/cluster/command/link.rs`.
+//! 3. Implement it in `src/relay/pump.rs` for bytes, or `src/relay/faults.rs` for whole connections. Add the Linux
+//!    command in `src/drive/link/shell_commands.rs`.
+//! 4. Offer it in `src/ui/windows/link.rs`, and in `offers` in `src/ui/input/bindings.rs`.
+//! 5. If it is silent or adds latency, check where `src/model` reads the fields `cut` and `slow`.
+//! 6. Test it in `tests/postgres/relay/faults.rs` and `tests/model/timeline.rs`. Add an example to
+//!    `tests/model/commands.rs`, and regenerate the docs tables.
 
 use std::collections::BTreeMap;
 

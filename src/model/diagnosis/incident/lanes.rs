@@ -1,4 +1,13 @@
 //! The lanes of the timeline: the states that a node, or the clients, went through.
+//!
+//! # Adding a lane
+//!
+//! 1. In this file, add a `LaneOwner`, and a `LaneState` for each of its states. Compiler
+//!    errors will lead you to their labels, symbols and colours. Check `is_healthy`, `is_landmark` and `is_outage`
+//!    yourself, because they default to false for a new state.
+//! 2. Set the lane's state in `record_changes` in `src/model/diagnosis/incident.rs`. Derive it from the model, so that
+//!    recordings don't grow. If later events can change the lane's past, build it at drawing time instead, as
+//!    `src/model/diagnosis/incident/archive.rs` does.
 
 use serde::{Deserialize, Serialize};
 

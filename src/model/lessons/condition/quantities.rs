@@ -1,4 +1,6 @@
 //! The table of all quantities that a condition can use, and how each is read from the model.
+//!
+//! To add one, add a row to `quantities!`, and regenerate the manual's tables.
 
 use std::fmt;
 

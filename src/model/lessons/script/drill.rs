@@ -1,4 +1,24 @@
 //! Drills: the learner gets a complaint and the shells, finds one of several causes, and names it.
+//!
+//! # Adding a variant
+//!
+//! 1. Append a `[[variant]]` (`docs/reference/scenario-format.md`) to one of lessons 72 to 75. A drill can have up to
+//!    nine. Add yours at the end, because seed N selects the Nth variant. Larger seeds wrap around, so they may now
+//!    select a different fault. Mention that in the upgrade steps (`docs/upgrading.md`), since teachers put seeds in
+//!    their courses.
+//! 2. Name the variant after the `cause` that `replab status --json` reports for its fault, because the test waits for
+//!    that cause. If the lab can't diagnose the fault yet, first add a known error or a finding, as
+//!    `docs/CONTRIBUTING.md` describes.
+//! 3. Put the commands that reveal the cause in `evidence`, and those that repair it in the last hint. Use
+//!    `do = "hint N"` as the solution, counting the task's own hints too. Write a `repair` text, and set `restarts` and
+//!    `rebuilds` if the solution needs any.
+//! 4. Try it with `replab play FILE --allow-shell --headless --seed N`.
+//! 5. Add a row to `cases!` in `tests/postgres/causes/drills.rs`, with a node and a piece of output that identifies the
+//!    cause. That text must appear in the output of your `evidence` commands, and also in the output of
+//!    `assets/checks.sql` or in the log. Add any tempting but wrong repairs to `tests/postgres/repairs.rs`.
+//! 6. Update the counts, which are written by hand: "six possible causes" in the drill's `summary`, and the total
+//!    number of faults in the README.
+//! 7. Record the drill again and regenerate its page, as for any lesson.
 
 use serde::{Deserialize, Serialize};
 

@@ -2,6 +2,11 @@
 //!
 //! A WAL receiver passes on its upstream's errors as text, under a SQLSTATE of its own, and most errors of a start are
 //! XX000. So most rows need a pattern. Newer versions put names of settings in quotes, which the patterns leave out.
+//!
+//! # Adding a known error
+//!
+//! Add a row to this table, and a case that provokes it to `tests/postgres/causes/known_errors.rs`. The test types the
+//! row's commands, which must repair the node, and then compares the contents of every table.
 
 use super::Shell::{self, Own, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
 use super::standby_fixes::{REBUILD, REPLACE_CLUSTER, REPOINT, USE_OWN_SLOT};
