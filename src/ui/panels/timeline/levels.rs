@@ -21,7 +21,7 @@ fn is_close(a_us: u64, b_us: u64) -> bool {
 
 /// The levels of these columns with their latencies, from left to right. A spike doesn't split a level.
 pub(super) fn find_levels(latencies: &[(usize, u64)]) -> Vec<Level> {
-    let stretches = latencies.chunk_by(|(_, a_us), (_, b_us)| is_close(*a_us, *b_us));
+    let stretches = latencies.chunk_by(|(a, a_us), (b, b_us)| b - a <= MIN_COLUMNS && is_close(*a_us, *b_us));
     let mut levels: Vec<Level> = Vec::new();
     for stretch in stretches.filter(|stretch| stretch.len() >= MIN_COLUMNS) {
         let columns = stretch[0].0..stretch[stretch.len() - 1].0 + 1;
