@@ -193,7 +193,8 @@ fn command_patterns(code: &str) -> Vec<&str> {
         let path = &code[before.len()..];
         let (type_name, variant) = path.split_once("::").unwrap();
         let is_ours = type_name == "Command" || families.contains(&format!(" {type_name} "));
-        if !is_ours || !variant.starts_with(char::is_uppercase) {
+        let is_variant = variant.starts_with(char::is_uppercase) && variant[1..].starts_with(char::is_lowercase);
+        if !is_ours || !is_variant {
             continue;
         }
 

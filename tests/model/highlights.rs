@@ -34,12 +34,8 @@ fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
 /// A highlighted server is marked, and shows its position and its timeline, however few lines its row has.
 #[test]
 fn a_highlighted_server_shows_its_position() {
-    for model in [
-        models::frozen(),
-        models::links(),
-        models::promoted(),
-        models::live(6, ""),
-    ] {
+    for model in [models::frozen, models::links, models::promoted, || models::live(6, "")] {
+        let model = model();
         for spots in [&["s1"][..], &["s1", "waiting"]] {
             for size in [(80, 24), (101, 37), (120, 30), (160, 45)] {
                 let drawn = picture(&reads(model.clone(), "Look.", spots), &view(), size);

@@ -205,13 +205,14 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
     };
 
     // The word on the links, how many have it, and the top of their trunk.
-    for size in [(80, 24), (160, 45)] {
-        for (model, word, count, corner) in [
-            (models::live(2, ""), " async ", 2, "─╮"),
-            (models::loaded(), " sync ", 1, "━┓"),
-            (models::frozen(), " sync ", 1, "━┓"),
-            (models::live(3, "ANY 1 (s1, s2, s3)"), " quorum ", 3, "═╗"),
-        ] {
+    let cases = vec![
+        (models::live(2, ""), " async ", 2, "─╮"),
+        (models::loaded(), " sync ", 1, "━┓"),
+        (models::frozen(), " sync ", 1, "━┓"),
+        (models::live(3, "ANY 1 (s1, s2, s3)"), " quorum ", 3, "═╗"),
+    ];
+    for (model, word, count, corner) in cases {
+        for size in [(80, 24), (160, 45)] {
             let drawn = cluster(&model, size);
             assert_eq!(drawn.matches(word).count(), count, "{drawn}");
             let top = drawn.lines().find(|line| line.contains('█')).unwrap();

@@ -49,6 +49,7 @@ const EXCEPTIONS: &[&str] = &[
     "pg/conf",
     "pg/sql",
     "runtime/docker/builds",
+    "runtime/docker/connect_error",
     "runtime/docker/connection",
     "runtime/docker/host",
     "runtime/docker/pull",

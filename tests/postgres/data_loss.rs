@@ -450,5 +450,5 @@ async fn reinitialised_data_directory_ends_the_run() {
             .error
             .is_some_and(|why| why.starts_with("p is a different cluster now"))
     );
-    assert_eq!(harness.run_to_end().await, replab::cli::exit::ENGINE);
+    assert_eq!(Box::pin(harness.run_to_end()).await, replab::cli::exit::ENGINE);
 }

@@ -14,7 +14,7 @@ fn clean_reports_an_unreachable_engine() {
     // A socket file remains after its listener exits.
     drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
     for (host, why) in [
-        (format!("unix://{}", dead.display()), "refused"),
+        (format!("unix://{}", dead.display()), "nothing is listening"),
         (
             format!("unix://{}/none.sock", dir.path().display()),
             "there is no socket",

@@ -9,8 +9,7 @@ use crate::support::env::{Backend, TestEnv};
 
 #[lab_test]
 fn missing_runtime_exits_4_with_a_hint() {
-    let install_docker = replab_runtime::install::docker_install_command();
-    let get_docker = install_docker.as_deref().unwrap_or("systemctl start docker");
+    let get_docker = "unset DOCKER_HOST";
     let no_programs = ["--runtime", "process", "--pg-bin", "/nonexistent"];
     for (words, hints) in [
         ([&["play", "01"][..], &no_programs].concat(), &["--pg-bin"][..]),

@@ -29,7 +29,7 @@ fn choose_docker(env: &TestEnv, engine: &EmptyEngine) -> Terminal {
 
 fn open_sandbox(terminal: &mut Terminal) {
     terminal.keys(&format!("{DOWN}\r"));
-    terminal.until_text("replab up --topology regions");
+    terminal.until_text("replab up --standbys 3");
     terminal.keys("\r");
 }
 

@@ -441,7 +441,8 @@ fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
 
 #[test]
 fn the_chosen_panel_stays_whatever_happens() {
-    for lab in [models::loaded(), models::frozen(), models::killed(), models::promoted()] {
+    for lab in [models::loaded, models::frozen, models::killed, models::promoted] {
+        let lab = lab();
         for size in [(80, 24), (120, 30), (160, 45)] {
             assert!(picture(&lab, &view(), size).contains("╭ Timeline"));
 

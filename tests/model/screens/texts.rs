@@ -163,13 +163,13 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
 #[test]
 fn the_console_gets_what_its_fonts_have() {
     for model in [
-        crate::support::models::frozen(),
-        crate::support::models::lesson(),
-        crate::support::models::busy(),
-        crate::support::models::links(),
+        crate::support::models::frozen,
+        crate::support::models::lesson,
+        crate::support::models::busy,
+        crate::support::models::links,
     ] {
         let drawn = picture(
-            &model,
+            &model(),
             &View {
                 glyphs: Glyphs::Console,
                 ..view()

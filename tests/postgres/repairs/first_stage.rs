@@ -1,7 +1,15 @@
 //! The tasks of the first stage. The lessons' own tests play two right solutions of each; these are wrong ones, ways
 //! around the goal, and then one more that is right.
 
-use super::*;
+use replab_model::Model;
+use replab_model::cluster::messages::{Msg, Playback};
+use replab_model::lessons::script::FailureKind::ClaimUnmet;
+use replab_model::lessons::script::{Script, Step};
+
+use super::Verdict::{Accepted, Explained, Refused};
+use super::{Attempt, UNTIL_REPLAYED, attempt, attempt_in_docker, open_task};
+use crate::support::built_in::{script, script_of, shape_of};
+use crate::support::harness::Harness;
 
 const ORDER_BY_ORDER: &str =
     "p$ for n in $(seq 100); do echo \"INSERT INTO orders VALUES ('item $n');\"; done | psql -q";

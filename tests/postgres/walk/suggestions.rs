@@ -50,7 +50,9 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
 
     match command {
         "sync first 1 (s1, s2)" | "sync any 1 (s1, s2, s3)" => sync_state("s1").is_some(),
-        "sync first 2 (s1, s2, s3)" | "sync any 1 (s1, s2)" => sync_state("s1").and(sync_state("s2")).is_some(),
+        "sync first 2 (s1, s2, s3)" | "sync any 1 (s1, s2)" | "sync any 2 (s1, s2)" => {
+            sync_state("s1").and(sync_state("s2")).is_some()
+        }
         "sync any 2 (s1, s2, s3)" => connected >= 2,
         "sync any 3 (s1, s2, s3)" => connected >= 3,
         "freeze s1" | "slow p s1 40ms" => sync_state("s1") == Some("sync"),
@@ -59,10 +61,10 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
         "thaw s1" | "region up zb" => p.is_some() && !servers.contains_key("s1"),
         "commit local" => p.is_some_and(|p| !p.rule.is_empty()),
         "kill p" | "write 1" => p.is_some(),
+        "rejoin p" => !servers.contains_key("p") && servers.values().any(|server| server.is_primary),
         "failover" | "lease skip" | "start p" => p.is_none(),
 
         "set recovery_min_apply_delay 500ms on s1" => sync_state("s1") == Some("async"),
-        "sync any 2 (s1, s2)" => sync_state("s1").and(sync_state("s2")).is_some(),
         "commit remote_apply" | "replay pause s1" => p.is_some_and(|p| p.rule.contains('2')),
         "replay resume s1" => servers.get("s1").is_some_and(|s1| s1.is_paused),
 

@@ -50,12 +50,12 @@ fn find_row(answer: &TextRows, key_hash: i64) -> Option<RowText> {
         return None;
     };
 
-    let values = match count.as_deref() {
-        None | Some("1") => values.clone(),
-        Some(count) => format!("{values}, {count} times"),
+    let repeats = match count.as_deref() {
+        None | Some("1") => String::new(),
+        Some(count) => format!(", {count} times"),
     };
     Some(RowText {
         key: key.clone(),
-        values,
+        values: format!("{values}{repeats}"),
     })
 }

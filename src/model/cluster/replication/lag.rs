@@ -89,7 +89,7 @@ impl Model<'_> {
             return LargestLag::Unknown;
         }
 
-        let (lags, with_unit): (Vec<Option<u64>>, fn(u64) -> LargestLag) = if self.group_name.is_some() {
+        let (lags, with_unit): (_, fn(u64) -> LargestLag) = if self.group_name.is_some() {
             (self.lags_in_micros(standbys), LargestLag::Micros)
         } else {
             let lags = standbys.iter().map(|status| self.bytes_behind(status));

@@ -97,9 +97,11 @@ impl Script {
             || self.log_lines_before_shown_text().next().is_some()
             || self.refusals_before_shown_text().next().is_some();
         let has_turn = self.steps[previous..text].iter().any(|step| step.by_learner);
-        let is_asked_for = match &self.steps[previous].kind {
-            StepKind::Say(words) | StepKind::Observe(words) => !ShellLine::all_in(words).is_empty(),
-            kind => matches!(kind, StepKind::Ask(_) | StepKind::Task(_)),
+        let kind = &self.steps[previous].kind;
+        let is_asked_for = if let StepKind::Say(words) | StepKind::Observe(words) = kind {
+            !ShellLine::all_in(words).is_empty()
+        } else {
+            matches!(kind, StepKind::Ask(_) | StepKind::Task(_))
         };
         has_output && (has_turn || is_asked_for) && previous + 1 < text
     }

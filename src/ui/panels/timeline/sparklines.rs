@@ -86,11 +86,11 @@ fn draw_latency(buf: &mut Buffer, graph: Rect, waits: &[(usize, u64)], diagram: 
 /// Writes a level's value into its lowest line if it fills that line, and otherwise above it.
 fn draw_value(buf: &mut Buffer, graph: Rect, level: &Level, share: f64, theme: &Theme) {
     let text = format!(" {} ", metrics::format_micros(level.us));
-    let Some(spare) = level.columns.len().checked_sub(prose::width(&text)) else {
+    let Some(margins) = level.columns.len().checked_sub(prose::width(&text)) else {
         return;
     };
 
-    let x = graph.x + (level.columns.start + spare / 2) as u16;
+    let x = graph.x + (level.columns.start + margins / 2) as u16;
     let lowest = graph.bottom() - 1;
     let (y, style) = if share * f64::from(graph.height) >= 0.75 {
         (lowest, theme.steps[1].reversed())

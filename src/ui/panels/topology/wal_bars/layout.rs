@@ -163,7 +163,7 @@ impl Columns {
 
     pub(super) fn divide(&self, lines: Rect) -> RowAreas {
         let (clients, rest) = split_columns(lines, self.clients);
-        let (server, link) = split_right(rest, self.link);
+        let (server, link_area) = split_right(rest, self.link);
 
         let is_boxed = lines.height >= BOXED;
         let (title, line) = if lines.height > 1 {
@@ -184,7 +184,7 @@ impl Columns {
         RowAreas {
             clients,
             server,
-            link,
+            link: link_area,
             title,
             bar,
             conflict,
