@@ -196,6 +196,17 @@ fn a_commit_that_takes_as_long_as_usual_is_not_blocked() {
 }
 
 #[test]
+fn commits_of_a_dead_primary_are_not_blocked_on_its_successor() {
+    let mut story = cut_off(true);
+    assert!(matches!(situation(&story), Situation::Blocked { .. }));
+
+    // The writer doesn't report between the crash and the promotion.
+    story.command("kill p").promote("s1");
+    let after = situation(&story);
+    assert!(matches!(after, Situation::FailedOver(..)), "{after:?}");
+}
+
+#[test]
 fn a_slow_commit_blocks_the_clients_lane_only_in_older_recordings() {
     for (rules, is_blocked) in [(Rules::V5, true), (Rules::default(), false)] {
         let story = slow_commits(rules, 590_000);

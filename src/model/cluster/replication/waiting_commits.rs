@@ -292,6 +292,11 @@ impl ModelMut<'_> {
             return;
         }
 
+        // A failover can end before the writer's next report. The commits in its last one don't wait on the new server.
+        if previous_target.and_then(|n| self.node(n)).is_some_and(Node::is_down) {
+            self.writer.pulse.waiting.clear();
+        }
+
         let reported = std::mem::take(&mut self.reported_waiting);
         let Some(old) = previous_target.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else {
             return;
