@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use replab_model::Model;
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::verdict::Verdict;
@@ -11,7 +12,7 @@ use super::{
     assert_holds, assert_holds_for, count_lost, count_lost_soundly, holds, run, run_all, shell, until, until_cause,
     until_failed_over, until_writes,
 };
-use crate::support::harness::Harness;
+use crate::support::harness::{Harness, name};
 use crate::support::patroni::INSTALLED;
 
 #[lab_test(ci, multi_thread)]
@@ -343,6 +344,9 @@ async fn loss_after_patroni_has_changed_the_rule_is_put_down_to_that(lab: &mut H
     until_writes(lab, 40).await;
     lab.command("kill s2").await;
     until(lab, "rule ~ (s1)").await;
+    // Patroni changes the rule before its /sync key, and until then it wouldn't promote s1 without s2.
+    let is_only_s1 = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    lab.until_true("a /sync key without s2", is_only_s1).await;
     run_all(lab, &["kill p", "lease skip"]).await;
     until(lab, "primary = s1").await;
 
