@@ -103,7 +103,7 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
 
     for part in [
         "# One primary, two standbys",
-        "ok         s2 shows the row, after",
+        "ok         s2's link: streaming, after",
         "# What to remember",
     ] {
         assert!(then.contains(part), "no {part} in\n{then}");

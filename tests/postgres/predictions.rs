@@ -7,6 +7,7 @@ use std::time::Instant;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::state::lab::client_id_range_of;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::diagnosis::situation::{Loss, Situation};
 use replab_model::{Model, POSTGRES};
@@ -83,6 +84,7 @@ struct Numbers {
     latency: String,
     rate: String,
     lag: String,
+    /// Empty if the screen predicts none.
     loss: String,
 }
 
@@ -90,15 +92,16 @@ impl Numbers {
     fn read(harness: &Harness) -> Self {
         let screen = picture(&harness.session.lab, &view(), (160, 45));
         let after = |label: &str| {
-            let line = screen.lines().find(|line| line.contains("a failover would ")).unwrap();
-            let (_, rest) = line.split_once(label).unwrap();
+            let is_summary = |line: &&str| line.contains("latency ") && line.contains("  commits ");
+            let line = screen.lines().find(is_summary).expect(&screen);
+            let (_, rest) = line.split_once(label).unwrap_or_default();
             rest.split("  ").next().unwrap().trim().to_owned()
         };
         Self {
             latency: after("latency "),
             rate: after("commits "),
             lag: after("lag "),
-            loss: after("a failover would lose "),
+            loss: after(" would lose "),
         }
     }
 }
@@ -227,19 +230,30 @@ async fn write_own_rows(harness: &mut Harness, primary: &str, level: &str, write
     observe(harness, 2).await;
 }
 
-/// Reads the screen several times, and compares the rate with the rows that were added meanwhile.
-async fn check_rate(harness: &mut Harness, primary: &str) {
-    let query = "SELECT count(*), extract(epoch FROM now()) FROM replab.writes WHERE client <= 1000000";
-    let parse = |row: String| row.split('|').map(number_in).collect::<Vec<_>>();
-    let before = parse(harness.psql(primary, query).await);
+/// The rows that each group's clients have written to its primary.
+async fn count_written_rows(harness: &mut Harness) -> f64 {
+    let mut rows = 0.0;
+    for group in 0..harness.session.lab.group_count() {
+        let primary = harness.session.lab.group_at(group).primary.clone().unwrap();
+        let (first, last) = client_id_range_of(group).into_inner();
+        let query = format!("SELECT count(*) FROM replab.writes WHERE client BETWEEN {first} AND {last}");
+        rows += number_in(&harness.psql(primary.as_str(), &query).await);
+    }
+    rows
+}
+
+/// Reads the screen several times, and compares the rate with the rows that were added in the whole lab meanwhile.
+async fn check_rate(harness: &mut Harness) {
+    let rows_before = count_written_rows(harness).await;
+    let started = Instant::now();
     let mut shown = Vec::new();
     for _ in 0..8 {
         observe(harness, 1).await;
         shown.push(number_in(&Numbers::read(harness).rate));
     }
 
-    let after = parse(harness.psql(primary, query).await);
-    let counted = (after[0] - before[0]) / (after[1] - before[1]);
+    let added_rows = count_written_rows(harness).await - rows_before;
+    let counted = added_rows / started.elapsed().as_secs_f64();
     let is_close = |rate: &f64| (rate - counted).abs() <= counted * 0.4;
     assert!(shown.iter().all(is_close), "{shown:?} instead of {counted}");
 }
@@ -278,14 +292,20 @@ async fn run(situation: [&str; 5]) {
 
     set_up(&mut harness, &primary, situation).await;
     if writer == "lab" {
-        check_rate(&mut harness, &primary).await;
+        check_rate(&mut harness).await;
     } else {
         write_own_rows(&mut harness, &primary, level, writer).await;
     }
 
-    let numbers = Numbers::read(&harness);
+    let mut numbers = Numbers::read(&harness);
     let read_at = Instant::now();
     harness.command(&format!("kill {primary}")).await;
+    if groups > 1 {
+        // Several groups have no common failover, so the prediction only appears once a primary has failed.
+        assert_eq!(numbers.loss, "");
+        observe(&mut harness, 1).await;
+        numbers.loss = Numbers::read(&harness).loss;
+    }
     // The last sample is up to a quarter of a second old, and each group writes 20 rows a second.
     let tolerance = (read_at.elapsed().as_secs_f64() + 0.3) * 20.0 * groups as f64;
     command_in(&mut harness, 0, "failover").await;
@@ -313,7 +333,7 @@ async fn run(situation: [&str; 5]) {
         writer == "lab" && is_synchronous && is_stuck
     );
     if ["cut", "paused"].contains(&fault) {
-        assert!(number_in(&numbers.lag) > 0.0);
+        assert!(number_in(&numbers.lag) > 0.0 && !numbers.lag.starts_with('<'));
     }
     harness.close().await;
 }

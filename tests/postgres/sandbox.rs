@@ -447,7 +447,7 @@ async fn rows_behind_a_cut_between_primaries_are_lag_and_not_lost() {
     assert_eq!(lab.shared.row_gaps, []);
     let screen = picture(lab, &view(), (80, 24));
     let lag = screen.split_once("  lag ").expect(&screen).1;
-    assert_eq!(lag.split(' ').nth(1), Some("kB"), "{screen}");
+    assert_eq!(lag.split_whitespace().nth(1), Some("s"), "{screen}");
     walk.finish().await;
 }
 

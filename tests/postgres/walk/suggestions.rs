@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use replab::app::sandboxes::prepare_view;
 use replab_model::cluster::archive::ArchiveMode;
+use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
@@ -60,11 +61,11 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
         "region down zb" => sync_state("s2") == Some("quorum"),
         "thaw s1" | "region up zb" => p.is_some() && !servers.contains_key("s1"),
         "commit local" => p.is_some_and(|p| !p.rule.is_empty()),
-        "kill p" | "write 1" => p.is_some(),
+        "kill p" | "write" => p.is_some(),
         "rejoin p" => !servers.contains_key("p") && servers.values().any(|server| server.is_primary),
         "failover" | "lease skip" | "start p" => p.is_none(),
 
-        "set recovery_min_apply_delay 500ms on s1" => sync_state("s1") == Some("async"),
+        "set recovery_min_apply_delay '500ms' on s1" => sync_state("s1") == Some("async"),
         "commit remote_apply" | "replay pause s1" => p.is_some_and(|p| p.rule.contains('2')),
         "replay resume s1" => servers.get("s1").is_some_and(|s1| s1.is_paused),
 
@@ -74,13 +75,13 @@ fn is_suggestion_true(command: &str, servers: &BTreeMap<String, Server>) -> bool
             servers.values().any(|server| server.has_archived)
         }
 
-        "write 1 by a" | "kill c" => ["a", "b", "c"].into_iter().all(is_primary),
+        "write by a" | "kill c" => ["a", "b", "c"].into_iter().all(is_primary),
         "conflict update-update a b" | "conflict-policy last-writer" => is_primary("a") && is_primary("b"),
         "resolve a b keep a" => primary("a").zip(primary("b")).is_some_and(|(a, b)| a.items != b.items),
 
         "sync first 1 (eu1) in eu" => is_standby("eu1"),
         "region cut ap" => primary("ap").is_some_and(|ap| ap.rule.is_empty()),
-        "write 1 by eu" => is_primary("eu"),
+        "write by eu" => is_primary("eu"),
         "region heal ap" | "verify" => servers.values().any(|server| server.is_primary),
         _ => panic!("the suggestion of `{command}` needs a check"),
     }
@@ -116,7 +117,8 @@ fn every_suggestion_has_a_check_that_can_fail() {
     let file: toml::Table = include_str!("../../../assets/sandboxes.toml").parse().unwrap();
     for sandbox in file["sandbox"].as_array().unwrap() {
         for suggestion in sandbox["try"].as_array().unwrap() {
-            let command = suggestion["do"].as_str().unwrap();
+            let command: Command = suggestion["do"].as_str().unwrap().parse().unwrap();
+            let command = &command.to_string();
             assert!(
                 clusters.iter().any(|servers| !is_suggestion_true(command, servers)),
                 "{command}"
