@@ -110,6 +110,7 @@ fn the_screen_stays_true_when_the_user_improvises() {
     terminal.keys("O");
     terminal.until_no("O failover");
     terminal.keys("O");
+    terminal.until_text("not now");
     terminal.until_text(":verify");
     terminal.until_no("not now");
     leave(&env, &mut terminal);
