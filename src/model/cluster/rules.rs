@@ -226,6 +226,11 @@ impl Rules {
     pub(crate) fn remembers_differences(self) -> bool {
         self >= Self::V7
     }
+
+    /// Whether stopping a server completes a turn that has only just begun. Before, all nodes had to be sampled first.
+    pub(crate) fn recognises_early_stops(self) -> bool {
+        self >= Self::V7
+    }
 }
 
 /// Whether the checks that were introduced with inspections apply to this node. In a live lab they apply from the

@@ -11,7 +11,7 @@ use replab_model::{Stamp, update};
 use serde_json::json;
 
 use super::*;
-use crate::support::simulated::standby;
+use crate::support::simulated::{primary_with_rule, standby};
 
 const KILL_TURN: &str = r#"step = [{ do = "kill s1", you = true }, { say = "Done" }]"#;
 const SQL_TURN: &str = r#"step = [{ do = "sql p SELECT 1", you = true }, { say = "Done" }]"#;
@@ -92,6 +92,24 @@ fn turn_can_be_done_by_hand() {
 
         lab.wait_ms(50);
         lab.set_state("s1", NodeState::Exited(None));
+        assert_eq!(lab.is_yours(), !is_recognised, "{rules:?}");
+    }
+}
+
+#[test]
+fn server_can_be_stopped_before_the_turns_first_sample() {
+    for (rules, is_recognised) in [(Rules::V6, false), (Rules::default(), true)] {
+        let steps = r#"step = [{ say = "A" }, { say = "B" }, { do = "kill s1", you = true }, { say = "Done" }]"#;
+        let mut lab = lab_under(rules, steps);
+        let sample = NodeObservation::Sample(Box::new(primary_with_rule("")));
+        lab.msg(Msg::Observed(Observation::Node(name("p"), sample)));
+        lab.wait_ms(50);
+        lab.key(Playback::Next);
+        assert!(lab.is_yours());
+
+        lab.wait_ms(50);
+        lab.set_state("s1", NodeState::Exited(None));
+        lab.wait(3_000);
         assert_eq!(lab.is_yours(), !is_recognised, "{rules:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Recognises a "Your turn" by its effect: it is done when the cluster reaches its target state, by whatever means.
 
 use crate::Group;
-use crate::cluster::command::CommandOrigin;
+use crate::cluster::command::{Command, CommandOrigin};
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 
@@ -22,6 +22,10 @@ impl LessonRunner<'_> {
             return false;
         };
         if !self.all_sampled_since(since) {
+            // It takes no sample to know that a server is still up, and a quick learner may stop it before the next one.
+            if !holds && self.only_asks_for_a_stop() {
+                self.script_mut().goal.was_missed = true;
+            }
             return false;
         }
 
@@ -46,6 +50,14 @@ impl LessonRunner<'_> {
         script.learner_acted = true;
         script.turn_ended_by_effect = Some(script.at);
         self.finish_step(true, "done by the learner".to_owned())
+    }
+
+    /// Whether the step is done as soon as a certain server is out of service.
+    fn only_asks_for_a_stop(&self) -> bool {
+        let stops_node = |command: &Command| command.facts().node_taken_down().is_some();
+        self.lab.shared.rules.recognises_early_stops()
+            && !self.current_step().has_target_state()
+            && self.script().expected_command().is_some_and(stops_node)
     }
 
     /// Whether the cluster can reach the target state by itself, and the lab has seen nothing of the learner in this turn.
