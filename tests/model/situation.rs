@@ -197,13 +197,19 @@ fn a_commit_that_takes_as_long_as_usual_is_not_blocked() {
 
 #[test]
 fn commits_of_a_dead_primary_are_not_blocked_on_its_successor() {
-    let mut story = cut_off(true);
-    assert!(matches!(situation(&story), Situation::Blocked { .. }));
+    for (rules, stays_blocked) in [(Rules::V6, true), (Rules::default(), false)] {
+        let mut story = cut_off(true);
+        story.lab.model.shared.rules = rules;
+        assert!(matches!(situation(&story), Situation::Blocked { .. }));
 
-    // The writer doesn't report between the crash and the promotion.
-    story.command("kill p").promote("s1");
-    let after = situation(&story);
-    assert!(matches!(after, Situation::FailedOver(..)), "{after:?}");
+        // The writer doesn't report between the crash and the promotion.
+        story.command("kill p").promote("s1");
+        match situation(&story) {
+            Situation::Blocked { .. } if stays_blocked => {}
+            Situation::FailedOver(..) if !stays_blocked => {}
+            other => panic!("{rules:?}: {other:?}"),
+        }
+    }
 }
 
 #[test]

@@ -231,6 +231,12 @@ impl Rules {
     pub(crate) fn recognises_early_stops(self) -> bool {
         self >= Self::V7
     }
+
+    /// Whether commits stop counting as blocked when the clients leave the dead server that they waited on. Before, they
+    /// counted until the writer's next report.
+    pub(crate) fn forgets_waits_on_dead_servers(self) -> bool {
+        self >= Self::V7
+    }
 }
 
 /// Whether the checks that were introduced with inspections apply to this node. In a live lab they apply from the

@@ -286,14 +286,15 @@ fn commits_still_waiting(server: &Node) -> &[WaitingCommit] {
 
 impl ModelMut<'_> {
     /// Reports the commits that still wait on `previous_target`, if the clients have left that server. The journal must
-    /// not say that they returned.
+    /// not say that they returned. If that server is down, the writer's commits no longer count as waiting.
     pub(crate) fn leave_waiting_behind(&mut self, previous_target: Option<&NodeName>) {
         if self.write_target_name() == previous_target {
             return;
         }
 
         // A failover can end before the writer's next report. The commits in its last one don't wait on the new server.
-        if previous_target.and_then(|n| self.node(n)).is_some_and(Node::is_down) {
+        let has_left_dead_server = previous_target.and_then(|n| self.node(n)).is_some_and(Node::is_down);
+        if has_left_dead_server && self.shared.rules.forgets_waits_on_dead_servers() {
             self.writer.pulse.waiting.clear();
         }
 
