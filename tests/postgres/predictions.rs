@@ -91,17 +91,17 @@ struct Numbers {
 impl Numbers {
     fn read(harness: &Harness) -> Self {
         let screen = picture(&harness.session.lab, &view(), (160, 45));
+        let is_summary = |line: &&str| line.contains("latency ") && line.contains("  commits ");
+        let line = screen.lines().find(is_summary).expect(&screen);
         let after = |label: &str| {
-            let is_summary = |line: &&str| line.contains("latency ") && line.contains("  commits ");
-            let line = screen.lines().find(is_summary).expect(&screen);
-            let (_, rest) = line.split_once(label).unwrap_or_default();
-            rest.split("  ").next().unwrap().trim().to_owned()
+            let (_, rest) = line.split_once(label)?;
+            Some(rest.split("  ").next().unwrap().trim().to_owned())
         };
         Self {
-            latency: after("latency "),
-            rate: after("commits "),
-            lag: after("lag "),
-            loss: after(" would lose "),
+            latency: after("latency ").expect(line),
+            rate: after("commits ").expect(line),
+            lag: after("lag ").expect(line),
+            loss: after(" would lose ").unwrap_or_default(),
         }
     }
 }
