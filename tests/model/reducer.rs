@@ -560,7 +560,7 @@ fn each_fault_is_logged_from_when_to_when() {
     assert_eq!((report[1].what.as_str(), report[1].to_ms), ("s2 is frozen", None));
 }
 
-fn answer(node: &str, wal: u64) -> PollAnswer {
+pub(crate) fn answer(node: &str, wal: u64) -> PollAnswer {
     PollAnswer {
         node: name(node),
         timeline: 1,

@@ -1,19 +1,21 @@
 //! The lab's situation: which one wins, how long it lasts, and where the screen shows it.
 
-use replab_model::Lab;
-use replab_model::cluster::messages::{InFlight, Msg, WriterPulse};
+use replab_model::cluster::messages::{HandoverResult, InFlight, Milestone, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::cluster::work::verdict::Verdict;
 use replab_model::commands::admit::check_admission;
 use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::diagnosis::situation::{Loss, Severity, Situation};
+use replab_model::{Lab, Lsn, OpId};
 use replab_ui::input::keys::Key;
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Glyphs, Shade};
 
+use crate::reducer::answer;
 use crate::screens::{buffer, picture, press, view};
 use crate::support::models::{self, name};
 use crate::timeline::story::{self, Story};
@@ -210,6 +212,52 @@ fn commits_of_a_dead_primary_are_not_blocked_on_its_successor() {
             other => panic!("{rules:?}: {other:?}"),
         }
     }
+}
+
+/// The clients already write to s1, while the failover is still repointing s2. Returns the failover's operation too.
+fn unfinished_failover() -> (Story, OpId) {
+    let mut story = killed(cut_off(false));
+    let id = OpId(story.lab.model.shared.next_op);
+    story.lab.command("failover");
+    let answers = vec![answer("s1", 100), answer("s2", 90)];
+    story.lab.done(id.0, Ok(OpOutput::StandbysPolled(answers)));
+    story.lab.msg(Msg::Reached(id, Milestone::Open(name("s1"))));
+    assert!(matches!(situation(&story), Situation::LostWrites(Some(_), _)));
+    (story, id)
+}
+
+#[test]
+fn verify_is_suggested_once_it_can_count_and_until_it_has_counted() {
+    let is_suggested = |story: &Story| picture(&story.lab.model, &view(), (80, 24)).contains("v verify");
+    let (mut story, id) = unfinished_failover();
+    assert!(!is_suggested(&story));
+
+    story.verify();
+    let result = HandoverResult {
+        timeline: 2,
+        fork: Some(Lsn(100)),
+        names: String::new(),
+        missed: vec![],
+        followed: vec![name("s2")],
+    };
+    story.lab.done(id.0, Ok(OpOutput::HandedOver(result)));
+    assert!(is_suggested(&story));
+
+    story.verify();
+    assert!(!is_suggested(&story));
+}
+
+#[test]
+fn a_verify_that_could_not_count_says_why() {
+    let (mut story, _) = unfinished_failover();
+    story.verify();
+    let model = story.lab.model.first_group();
+    let Verdict::Unknown(why) = &model.verification.as_ref().unwrap().verdict else {
+        panic!("{:?}", model.verification)
+    };
+
+    let screen = picture(&story.lab.model, &view(), (80, 24));
+    assert!(screen.contains(why), "{screen}");
 }
 
 #[test]

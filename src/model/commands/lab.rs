@@ -219,8 +219,7 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
         }
     }
 
-    // Until a promotion is complete it is unknown which history counts.
-    if model.view().is_promoting() || model.view().active_handover().is_some() {
+    if model.view().is_changing_primary() {
         let why = "a promotion is in progress".to_owned();
         verification = Verification {
             evaluated: false,

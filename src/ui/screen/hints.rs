@@ -4,6 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::Span;
+use replab_model::cluster::work::verdict::Verification;
 use replab_model::{LabStage, Model};
 
 use crate::input::bindings::binding::KeyBinding;
@@ -197,15 +198,12 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
     }
 }
 
+/// Whether the last promotion is complete, and its losses have not been counted. Until it is complete, `verify` can't
+/// count them.
 fn is_promotion_unverified(model: Model) -> bool {
-    let is_verified = |at| {
-        model
-            .verification
-            .as_ref()
-            .is_some_and(|verification| verification.at >= at)
+    let Some(change) = model.primary_changes.last() else {
+        return false;
     };
-    model
-        .primary_changes
-        .last()
-        .is_some_and(|change| !is_verified(change.at))
+    let has_counted = |verification: &Verification| verification.evaluated && verification.at >= change.at;
+    !model.is_changing_primary() && !model.verification.as_ref().is_some_and(has_counted)
 }

@@ -165,4 +165,9 @@ impl Model<'_> {
         self.active_commands()
             .any(|command| command.promoted_standby().is_some())
     }
+
+    /// Whether a promotion, a failover or a switchover is in progress. Until it ends, it is unknown which history counts.
+    pub fn is_changing_primary(self) -> bool {
+        self.is_promoting() || self.active_handover().is_some()
+    }
 }

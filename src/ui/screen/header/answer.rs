@@ -196,7 +196,8 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
     if *command == Command::VERIFY {
         let has_earlier_loss =
             matches!(situation, Situation::FailedOver(failover, _) if failover.earlier_loss.is_some());
-        return has_earlier_loss || matches!(situation, Situation::LostWrites(..));
+        let has_counted = model.current_verification().is_some();
+        return has_counted && (has_earlier_loss || matches!(situation, Situation::LostWrites(..)));
     }
     if command.is_conflict() && model.shared.script.is_none() {
         return model
