@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use replab::app::sandboxes::prepare_view;
+use replab_model::Lab;
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
@@ -178,4 +179,28 @@ async fn suggestions_are_true_in_their_own_order() {
     if let Some(harness) = Harness::under_patroni(INSTALLED, (topology, WriterPlan::default()), None).await {
         Box::pin(follow_suggestions(harness, false)).await;
     }
+}
+
+#[lab_test(extended, multi_thread)]
+async fn counting_is_not_suggested_after_the_new_primary_has_died() {
+    let topology = Topology::primary_with_standbys(2);
+    let Some(harness) = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default()).await else {
+        return;
+    };
+    let mut walk = Walk::begin(harness, 0).await;
+    walk.play("kill p; failover").await;
+    let is_counting_suggested = |lab: &Lab| {
+        let mut view = walk.view.borrow_mut();
+        super::guidance::follow_lab(&mut view, lab);
+        (view.suggestions.as_ref()?.current()?.command == Command::VERIFY).then_some(())
+    };
+    walk.harness.until_lab("the suggestion", is_counting_suggested).await;
+
+    let primary = walk.harness.model().group.primary.clone().unwrap();
+    walk.play(&format!("kill {primary}")).await;
+    assert!(
+        walk.open_suggestion()
+            .is_none_or(|shown| shown.command != Command::VERIFY)
+    );
+    walk.harness.close().await;
 }
