@@ -112,9 +112,12 @@ fn a_students_points_follow_the_courses_rule() {
                 ("So.", " "),
                 (phrases::FINISHED, "q"),
                 (phrases::BACK_TO_START, "b"),
-                ("0 of 1 point", "q"),
             ],
         );
+
+        // The lesson's own screen shows the points too.
+        terminal.until_text(&phrases::fill(phrases::LESSONS_PLAYED, &["1", "2"]));
+        press_at(&mut terminal, &[("0 of 1 point", "q")]);
         assert_eq!(terminal.exit(), 0);
     }
 }
