@@ -226,11 +226,15 @@ fn unfinished_failover() -> (Story, OpId) {
     (story, id)
 }
 
+/// At 80 columns, the keys for repairs may leave no room for it.
+fn is_verify_suggested(story: &Story) -> bool {
+    picture(&story.lab.model, &view(), (100, 24)).contains("v verify")
+}
+
 #[test]
 fn verify_is_suggested_once_it_can_count_and_until_it_has_counted() {
-    let is_suggested = |story: &Story| picture(&story.lab.model, &view(), (80, 24)).contains("v verify");
     let (mut story, id) = unfinished_failover();
-    assert!(!is_suggested(&story));
+    assert!(!is_verify_suggested(&story));
 
     story.verify();
     let result = HandoverResult {
@@ -241,10 +245,22 @@ fn verify_is_suggested_once_it_can_count_and_until_it_has_counted() {
         followed: vec![name("s2")],
     };
     story.lab.done(id.0, Ok(OpOutput::HandedOver(result)));
-    assert!(is_suggested(&story));
+    assert!(is_verify_suggested(&story));
 
     story.verify();
-    assert!(!is_suggested(&story));
+    assert!(!is_verify_suggested(&story));
+}
+
+#[test]
+fn verify_is_not_suggested_while_the_new_primary_is_down() {
+    let mut story = failed_over(healthy());
+    assert!(is_verify_suggested(&story));
+
+    story.command("kill s1").run(2).verify();
+    assert!(!is_verify_suggested(&story));
+
+    story.promote("s2").run(2);
+    assert!(is_verify_suggested(&story));
 }
 
 #[test]

@@ -4,8 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::Span;
-use replab_model::cluster::work::verdict::Verification;
-use replab_model::{LabStage, Model};
+use replab_model::{LabStage, Model, Node};
 
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::lesson_keys::{allows_any_key, lesson_keys};
@@ -109,7 +108,7 @@ fn urgent_hints(steps: &[NextStep], model: Model, view: &View) -> Vec<Hint> {
 
     let repairs = steps.iter().filter(|step| step.repairs);
     hints.extend(repairs.map(|step| step_hint(step, model, view)));
-    if is_promotion_unverified(model) {
+    if should_verify(model) {
         hints.extend(hints_for(&[VERIFY], model, view));
     }
 
@@ -198,12 +197,9 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
     }
 }
 
-/// Whether the last promotion is complete, and its losses have not been counted. Until it is complete, `verify` can't
-/// count them.
-fn is_promotion_unverified(model: Model) -> bool {
-    let Some(change) = model.primary_changes.last() else {
-        return false;
-    };
-    let has_counted = |verification: &Verification| verification.evaluated && verification.at >= change.at;
-    !model.is_changing_primary() && !model.verification.as_ref().is_some_and(has_counted)
+/// Whether the primary has changed since the lost writes were last counted, and `verify` could count them now.
+fn should_verify(model: Model) -> bool {
+    let is_uncounted = !model.primary_changes.is_empty() && model.current_verification().is_none();
+    let can_count = !model.is_changing_primary() && model.primary_node().is_some_and(Node::is_responding);
+    is_uncounted && can_count
 }
