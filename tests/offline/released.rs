@@ -22,14 +22,14 @@ use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 10] = [
+const RELEASES: [&str; 11] = [
     "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf", "535975fd",
-    "a266514c",
+    "a266514c", "6d6c0c47",
 ];
 
-/// Asserts that every released name of this kind still exists.
+/// Asserts that every name of this kind that a release up to 0.3.0 had still exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
-    for commit in RELEASES {
+    for commit in RELEASES.into_iter().take_while(|commit| *commit != "6d6c0c47") {
         let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
         let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
         assert!(
@@ -409,6 +409,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-08-learner",
         "sandbox-02284adf",
         "sandbox-535975fd",
+        "sandbox-6d6c0c47",
         "sandbox-a266514c",
         "sandbox-expire-failover",
         "sandbox-failover-warning",
@@ -487,6 +488,7 @@ fn a_released_course_with_extensions_and_a_corrected_lesson_gets_the_same_grades
 #[test]
 fn released_hand_ins_of_built_in_lessons_get_the_same_grades() {
     assert_same_grades("a266514c", &[]);
+    assert_same_grades("6d6c0c47", &[]);
 }
 
 fn assert_same_grades(release: &str, options: &[&str]) {
@@ -519,6 +521,7 @@ fn released_hand_ins_with_repair_tests_get_the_same_reports() {
         ("535975fd", "archive"),
         ("a266514c", "20"),
         ("a266514c", "23"),
+        ("6d6c0c47", "a-08"),
     ] {
         let folder = format!("{ROOT}/tests/released/{release}/homework");
         let hand_in = fs::read(format!("{folder}/in/{name}.replab")).unwrap();
@@ -559,13 +562,15 @@ fn a_released_progress_file_with_a_bookmark_is_read() {
 
 #[test]
 fn a_released_progress_file_of_the_built_in_course_is_read() {
-    let listed = printed_for_homework("a266514c", "list");
-    let lessons = listed.as_array().unwrap().iter();
-    let done: Vec<Value> = lessons
-        .filter(|lesson| lesson["progress"]["done"].is_string())
-        .map(|lesson| json!([lesson["progress"]["right"], lesson["progress"]["questions"]]))
-        .collect();
-    assert_eq!(done, [json!([1, 1]), json!([1, 2])]);
+    for (release, expected) in [("a266514c", json!([[1, 1], [1, 2]])), ("6d6c0c47", json!([[0, 1]]))] {
+        let listed = printed_for_homework(release, "list");
+        let lessons = listed.as_array().unwrap().iter();
+        let done: Value = lessons
+            .filter(|lesson| lesson["progress"]["done"].is_string())
+            .map(|lesson| json!([lesson["progress"]["right"], lesson["progress"]["questions"]]))
+            .collect();
+        assert_eq!(done, expected);
+    }
 }
 
 #[test]
