@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/rust
       # .ci/book installs mdBook and the link checker with it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # This builds replab, and copies the lessons' recordings with today's texts. No lesson is played on servers.

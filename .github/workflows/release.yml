@@ -17,6 +17,8 @@ jobs:
       - uses: actions/checkout@v7.0.1
       - uses: ./.github/actions/rust
       - run: bash .ci/archive out
+      - name: Install PostgreSQL, which the arm64 runner lacks
+        run: sudo apt-get update && sudo apt-get install --yes postgresql
       - run: REPLAB_RELEASE=out sh assets/install.sh && ~/.local/bin/replab play 07 --headless --runtime process
       - uses: actions/upload-artifact@v7.0.0
         with:
@@ -25,6 +27,7 @@ jobs:
   macos:
     needs: linux
     strategy:
+      fail-fast: false
       matrix:
         machine: [macos-15, macos-15-intel]
     runs-on: ${{ matrix.machine }}
@@ -50,7 +53,8 @@ jobs:
           name: ${{ matrix.machine }}
           path: out
   publish:
-    if: github.ref_type == 'tag'
+    # It waits for the Mac archives, but publishes the others if they fail.
+    if: ${{ !cancelled() && github.ref_type == 'tag' && needs.linux.result == 'success' }}
     needs: [linux, macos]
     runs-on: ubuntu-24.04
     permissions:
@@ -86,7 +90,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
   publish-images:
-    if: github.ref_type == 'tag'
+    if: ${{ !cancelled() && needs.images.result == 'success' && needs.publish.result == 'success' }}
     needs: [images, publish]
     runs-on: ubuntu-24.04
     permissions:

@@ -11,7 +11,7 @@ runs:
     - run: echo "REPLAB_DEBIAN_MIRROR=$(sed -n 's/^DEF_MIRROR="\(.*\)"$/\1/p' /usr/sbin/debootstrap)" >>"$GITHUB_ENV"
       shell: bash
     # For the extended suite, which fetches PostgreSQL and etcd with it.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     - run: sudo bash .ci/needs.sh
