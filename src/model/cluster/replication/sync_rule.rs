@@ -10,6 +10,22 @@ mod wording;
 
 pub use wording::{CandidateState, RuleContext, SyncCandidate, explain};
 
+const WORDS_FOR_OFF: [&str; 6] = ["off", "none", "async", "asynchronous", "false", "no"];
+const WORDS_FOR_MODES: [&str; 12] = [
+    "on",
+    "true",
+    "yes",
+    "sync",
+    "synchronous",
+    "first",
+    "any",
+    "all",
+    "quorum",
+    "local",
+    "remote_write",
+    "remote_apply",
+];
+
 /// Which standbys a commit waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncRule {
@@ -138,13 +154,16 @@ impl fmt::Display for SyncRule {
 impl FromStr for SyncRule {
     type Err = SyncRuleError;
 
-    /// Accepts `off`, and whatever [`SyncRule::from_setting`] does.
+    /// Accepts `off`, and whatever [`SyncRule::from_setting`] does, except a single word that only sounds like a mode.
+    /// As a standby's name, it would block every commit.
     fn from_str(text: &str) -> Result<Self, SyncRuleError> {
-        if ["off", "none"].contains(&text.trim().to_ascii_lowercase().as_str()) {
+        let word = text.trim().to_ascii_lowercase();
+        if WORDS_FOR_OFF.contains(&word.as_str()) {
             return Ok(Self::Off);
         }
+
         Self::from_setting(text)
-            .filter(Self::is_sensible)
+            .filter(|rule| rule.is_sensible() && !WORDS_FOR_MODES.contains(&word.as_str()))
             .ok_or_else(|| SyncRuleError(text.chars().take(80).collect()))
     }
 }
@@ -168,6 +187,8 @@ mod tests {
         for (text, rule) in [
             ("", SyncRule::Off),
             ("off", SyncRule::Off),
+            ("Async", SyncRule::Off),
+            ("first 1 (async)", SyncRule::First(1, list(&["async"]))),
             ("s1", SyncRule::First(1, list(&["s1"]))),
             ("s1, s2", SyncRule::First(1, list(&["s1", "s2"]))),
             ("2 (s1, s2)", SyncRule::First(2, list(&["s1", "s2"]))),
@@ -190,6 +211,10 @@ mod tests {
         }
 
         for text in [
+            "on",
+            "ANY",
+            "first",
+            "remote_apply",
             "first (s1)",
             "first 0 (s1)",
             "any 1 ()",
