@@ -59,7 +59,7 @@ SELECT '--exclude-table-data=' || oid::regclass FROM pg_class
 WHERE relkind = 'S' OR (relkind = 'r' AND oid NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p'))
 SQL
 )
-  printf '%s\n' "$exclusions" | compose exec -T "$publisher" xargs -d '\n' \
+  printf '%s\n' "$exclusions" | tr '\n' '\0' | compose exec -T "$publisher" xargs -0 \
     pg_dump --username=postgres --data-only --no-blobs --disable-triggers --column-inserts --on-conflict-do-nothing >"$rows"
   { echo 'BEGIN;' && cat "$rows" && echo 'COMMIT;'; } | on "$2" >/dev/null
 }

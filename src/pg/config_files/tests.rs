@@ -10,6 +10,7 @@ fn setting(name: &str, in_force: &str) -> SettingRow {
         "wal_compression" => ("enum", None, "superuser", Some("pglz lz4 off")),
         "synchronous_commit" => ("enum", None, "user", Some("local remote_apply on off")),
         "log_min_messages" => ("enum", None, "superuser", Some("debug2 warning")),
+        "wal_level" => ("enum", None, "postmaster", Some("minimal replica logical")),
         "log_connections" => ("bool", None, "superuser-backend", None),
         "fsync" => ("bool", None, "sighup", None),
         "work_mem" | "autovacuum_work_mem" => ("integer", Some("kB"), "user", None),
@@ -164,6 +165,15 @@ fn a_pending_restart_is_not_an_invalid_value() {
         let facts = facts(lines, setting("shared_buffers", "2048"), edited_s);
         assert_eq!(states(&facts), [expected], "{value}");
     }
+}
+
+#[test]
+fn an_old_spelling_is_not_an_invalid_value() {
+    let lines = vec![with_error(line(MAIN, 1, "wal_level", "hot_standby"))];
+    assert_eq!(
+        states(&facts(lines, setting("wal_level", "logical"), 0)),
+        [State::NeedsRestart]
+    );
 }
 
 #[test]

@@ -13,6 +13,12 @@ const REWRITTEN: [&str; 5] = [
     "log_directory",
 ];
 
+/// The old spellings that `enumvals` hides, for the settings that need a restart, and what they mean.
+const OLD_SPELLINGS: [(&str, &str, &str); 2] = [
+    ("wal_level", "archive", "replica"),
+    ("wal_level", "hot_standby", "replica"),
+];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
     Same,
@@ -84,6 +90,9 @@ fn parse_choice<'a>(value: &str, setting: &'a SettingRow) -> Option<&'a str> {
     let Some(choices) = &setting.enumvals else {
         return switch;
     };
+    let mut old = OLD_SPELLINGS.iter();
+    let renamed = old.find(|(name, spelling, _)| *name == setting.name && spelling.eq_ignore_ascii_case(value));
+    let value = renamed.map_or(value, |(_, _, meaning)| meaning);
     let is_meant = |choice: &&String| choice.eq_ignore_ascii_case(value) || Some(choice.as_str()) == switch;
     choices.iter().find(is_meant).map(String::as_str)
 }
