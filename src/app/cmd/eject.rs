@@ -21,9 +21,16 @@ use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Writes the files of a cluster that was never started.
 pub(crate) fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
-    let major = common
-        .postgres
-        .unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
+    let of_image = common.image.as_deref().and_then(major_of_official_image);
+    if let (Some(asked), Some(of_image)) = (common.postgres, of_image)
+        && asked != of_image
+    {
+        bail!(UsageError(format!(
+            "the image has PostgreSQL {of_image}, but --postgres asks for {asked}: omit one of them"
+        )));
+    }
+    let default = POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES));
+    let major = common.postgres.or(of_image).unwrap_or(default);
     versions::check_major_with_warning(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
     if let Some(least) = topology.min_postgres_major()
         && major < least
@@ -50,6 +57,16 @@ pub(crate) fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, ru
     let instructions = write_compose_project(dir, &cluster, major, &image).map_err(UsageError)?;
     print(&format!("{instructions}\n"))?;
     Ok(exit::OK)
+}
+
+/// The version in a tag such as `postgres:17.2-alpine`. The tags of other images may be their own versions.
+fn major_of_official_image(image: &str) -> Option<u32> {
+    let (_, tag) = image
+        .rsplit('/')
+        .next()?
+        .split_once(':')
+        .filter(|(name, _)| *name == "postgres")?;
+    tag.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Writes the files of a lab's cluster in its current state. Returns how to start it, or why it can't be written.
