@@ -154,10 +154,16 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Closes what a file has left open, with a warning. Only a dump that breaks off within a line of a row or of a
-    /// statement is refused: people who shorten one remove whole lines.
+    /// Closes what a file has left open, with a warning. A dump that breaks off inside COPY or within a line is refused.
+    /// One that is whole as SQL may have been shortened on purpose.
     fn finish_file(&mut self, position: &str, unfinished: Unfinished, ends_within_line: bool) -> Result<(), String> {
-        if unfinished.dump && ends_within_line && (unfinished.copy_data || unfinished.statement) {
+        if unfinished.dump && unfinished.copy_data {
+            return Err(format!(
+                "{position}: the file ends early, in the middle of COPY data. Copy it again; if you have removed the \
+                 other rows on purpose, add a line with \\."
+            ));
+        }
+        if unfinished.dump && ends_within_line && unfinished.statement {
             return Err(format!(
                 "{position}: the file ends early, in the middle of a line. Copy it again; if that line is complete, \
                  add a line break after it"

@@ -81,13 +81,16 @@ fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
 }
 
 #[lab_test]
-fn file_that_psql_loads_gets_only_a_warning() {
+fn dump_that_breaks_off_in_copy_is_refused_and_a_trimmed_one_loads() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
 
     write(&env, "by-hand.sql", "CREATE TABLE t (a int);\nCOPY t FROM stdin;\n1\n2");
-    write(&env, "head.sql", &DUMP[..DUMP.find("-2").unwrap()]);
+    let first_row = &DUMP[..DUMP.find("-2").unwrap()];
+    write(&env, "cut.sql", first_row);
+    assert_refused(&env, "cut.sql", "cut.sql:9: ");
+    write(&env, "head.sql", format!("{first_row}\\.\n"));
     write(
         &env,
         "trimmed.sql",
@@ -102,7 +105,7 @@ fn file_that_psql_loads_gets_only_a_warning() {
     let query = r#"sql "$REPLICA_DATABASE_URL" -c "SELECT sum(a), (SELECT count(*) FROM shop.orders) FROM t""#;
     let (code, out, err) = output(&mut testdb(&env, "--schema all.sql", query));
     assert_eq!((code, out.as_str()), (0, "10|1"), "{err}");
-    for position in ["by-hand.sql:4", "head.sql:9", "trimmed.sql:2", "all.sql:5"] {
+    for position in ["by-hand.sql:4", "head.sql:10", "trimmed.sql:2", "all.sql:5"] {
         assert!(err.contains(&format!("warning: {position}")), "{err}");
     }
 }
