@@ -539,7 +539,10 @@ fn check_kept_servers(backend: Backend) {
         });
     }
 
-    let would = capture(&env.replab(&["clean", "--dry-run"]).output().unwrap());
+    let lab = labs.first().unwrap();
+    let plain = capture(&env.replab(&["clean"]).output().unwrap());
+    assert!(plain.out.contains(&format!("replab clean {lab}")), "{}", plain.out);
+    let would = capture(&env.replab(&["clean", "--dry-run", lab]).output().unwrap());
     assert!(
         would.code == 0 && would.out.contains("would remove"),
         "{}{}",
@@ -552,7 +555,7 @@ fn check_kept_servers(backend: Backend) {
         "1",
         "a dry run removes nothing"
     );
-    let cleaned = capture(&env.replab(&["clean"]).output().unwrap());
+    let cleaned = capture(&env.replab(&["clean", lab]).output().unwrap());
     assert_eq!(cleaned.code, 0, "{}{}", cleaned.out, cleaned.err);
     env.assert_gone(&labs);
     let passfile = commands[0]

@@ -21,7 +21,8 @@ fn replab(env: &TestEnv, words: &[&str]) -> (i32, String, String) {
 }
 
 #[lab_test]
-fn read_only_clean_leaves_a_kept_lab_running() {
+fn clean_removes_a_kept_lab_only_by_its_id() {
+    let _turn = crate::support::env::lock_leftovers();
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
@@ -29,6 +30,11 @@ fn read_only_clean_leaves_a_kept_lab_running() {
     let mut kept = BackgroundLab::start(&env, &["--standbys", "1", "--keep"]);
     kept.terminate(Signal::TERM);
     let is_running = || env.leftovers(&kept.lab).iter().any(|left| left.starts_with("process"));
+    let plain = replab(&env, &["clean"]);
+    assert!(
+        is_running() && plain.1.contains(&format!("replab clean {}", kept.lab)),
+        "{plain:?}"
+    );
     let looked = replab(&env, &["clean", "--read-only", &kept.lab]);
     assert!(looked.0 == 0 && is_running(), "{looked:?}");
     let cleaned = replab(&env, &["clean", &kept.lab]);

@@ -2,6 +2,7 @@
 //! remove it.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
@@ -29,12 +30,27 @@ pub(crate) async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftov
     Ok(found)
 }
 
-/// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
+/// What a plain `clean` removes: resources of this user's labs whose process is gone, unless the user has kept them.
 pub(crate) fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
-    let uid = rustix::process::geteuid().as_raw();
     all.iter()
-        .filter(|leftover| !leftover.alive && leftover.owner.as_ref().is_some_and(|owner| owner.uid == uid))
+        .filter(|leftover| own_ended_lab(leftover).is_some_and(|lab| !is_kept(lab)))
         .collect()
+}
+
+/// The ID of the resource's lab, if that is this user's and its process is gone.
+fn own_ended_lab(leftover: &Leftover) -> Option<&str> {
+    let owner = leftover.owner.as_ref()?;
+    let is_own = owner.uid == rustix::process::geteuid().as_raw();
+    (is_own && !leftover.alive).then_some(&owner.lab)
+}
+
+/// Only a lab that was kept has a password file.
+fn is_kept(lab: &str) -> bool {
+    passfile_of_kept_lab(lab).is_ok_and(|file| file.exists())
+}
+
+fn passfile_of_kept_lab(lab: &str) -> Result<PathBuf> {
+    Ok(paths::kept_labs_dir()?.join(format!("{lab}.pgpass")))
 }
 
 /// A line for the start of a lab, if servers of earlier labs are still running.
@@ -72,20 +88,20 @@ const ENGINE_RESCAN_DELAY: Duration = Duration::from_secs(1);
 
 impl CleanArgs {
     fn select_for_removal<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
-        let is_named = |left: &&Leftover| {
-            self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
-        };
+        let is_named = |left: &&Leftover| own_ended_lab(left).is_some_and(|lab| self.labs.iter().any(|id| id == lab));
         if self.all {
             found.iter().collect()
+        } else if self.labs.is_empty() {
+            filter_orphaned(found)
         } else {
-            filter_orphaned(found).into_iter().filter(is_named).collect()
+            found.iter().filter(is_named).collect()
         }
     }
 
     /// Refuses a name that no lab has, or that of a running lab.
     fn validate_lab_names(&self, found: &[Leftover]) -> Result<(), UsageError> {
         let lab_of = |leftover: &Leftover| leftover.owner.as_ref().map(|owner| owner.lab.clone());
-        let orphaned: BTreeSet<String> = filter_orphaned(found).into_iter().filter_map(lab_of).collect();
+        let orphaned: BTreeSet<String> = found.iter().filter_map(own_ended_lab).map(str::to_owned).collect();
         let all: BTreeSet<String> = found.iter().filter_map(lab_of).collect();
         let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else {
             return Ok(());
@@ -146,7 +162,7 @@ pub(crate) async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> 
     }
 
     let spared = cleanup.remove_until_clean().await?;
-    cleanup.print_result(spared)
+    cleanup.print_result(&spared)
 }
 
 struct Cleanup<'a> {
@@ -161,16 +177,15 @@ struct Cleanup<'a> {
 }
 
 impl Cleanup<'_> {
-    /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search
-    /// found.
-    async fn remove_until_clean(&mut self) -> Result<usize> {
+    /// Searches and removes until nothing more is found. Returns what the last search found.
+    async fn remove_until_clean(&mut self) -> Result<Vec<Leftover>> {
         loop {
             let found = self.scan_for_leftovers().await?;
             let before = self.removed.len();
             self.remove_found(&found).await?;
             let removed_labs = self.removed[before..].iter().any(|left| left.owner.is_some());
             if self.engine.is_none() || self.args.dry_run || !removed_labs {
-                return Ok(found.iter().filter(|left| left.owner.is_some()).count());
+                return Ok(found);
             }
             sleep(ENGINE_RESCAN_DELAY).await;
         }
@@ -213,7 +228,7 @@ impl Cleanup<'_> {
     }
 
     /// Prints the result, removes the password files of the removed labs, and returns the exit code.
-    fn print_result(self, spared_count: usize) -> Result<u8> {
+    fn print_result(self, found: &[Leftover]) -> Result<u8> {
         for why in &self.failures {
             print_message(why)?;
         }
@@ -222,11 +237,15 @@ impl Cleanup<'_> {
         }
 
         if !self.args.dry_run {
-            let kept = paths::kept_labs_dir()?;
             for owner in self.removed.iter().filter_map(|left| left.owner.as_ref()) {
-                files::remove_if_exists(&kept.join(format!("{}.pgpass", owner.lab)))?;
+                files::remove_if_exists(&passfile_of_kept_lab(&owner.lab)?)?;
             }
         }
+
+        let mut kept: BTreeSet<&str> = found.iter().filter_map(own_ended_lab).collect();
+        kept.retain(|lab| !self.args.all && self.args.labs.is_empty() && is_kept(lab));
+        let is_in_use = |left: &&Leftover| left.owner.is_some() && own_ended_lab(left).is_none();
+        let spared_count = found.iter().filter(is_in_use).count();
 
         let complete = self.failures.is_empty() && self.engine_error.is_none();
         if self.common.json {
@@ -238,6 +257,15 @@ impl Cleanup<'_> {
                 String::new()
             };
             print(&format!("nothing was left behind{others}\n"))?;
+        }
+
+        for lab in kept {
+            let line = format!("you have kept lab {lab}; to remove it with its data, run: replab clean {lab}");
+            if self.common.json {
+                print_message(&line)?;
+            } else if !self.common.quiet {
+                print(&format!("{line}\n"))?;
+            }
         }
 
         if self.engine_error.is_some() {

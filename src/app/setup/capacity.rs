@@ -37,7 +37,7 @@ pub(crate) fn check_disk_space(path: &Path, disk_floor: u64) -> Result<()> {
     let mb = |bytes: u64| bytes / 1_000_000;
     let mut why = format!("only {} MB are free at {}", mb(free), path.display());
     let mut hint = format!(
-        "free at least {} MB there; replab clean --all removes old labs and templates",
+        "free at least {} MB there; replab clean removes old labs",
         mb(required_free_bytes(disk_floor))
     );
 

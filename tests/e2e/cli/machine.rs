@@ -61,17 +61,17 @@ fn nearly_full_disk_is_rejected_up_front() {
         return;
     }
 
-    let all = "removes old labs and templates";
+    let clean = "replab clean";
     for (size, words, text) in [
         (
             "64m",
             &[][..],
-            &["only 6", "MB are free at", "free at least 1342 MB there", all][..],
+            &["only 6", "MB are free at", "free at least 1342 MB there", clean][..],
         ),
         (
             "64m",
             &["--disk-floor", "0"],
-            &["only 6", "free at least 536 MB there", all],
+            &["only 6", "free at least 536 MB there", clean],
         ),
         (
             "700m",
@@ -80,7 +80,7 @@ fn nearly_full_disk_is_rejected_up_front() {
                 "MB are free at",
                 "the writer is paused",
                 "(--disk-floor)",
-                all,
+                clean,
                 "--disk-floor 2",
             ],
         ),
