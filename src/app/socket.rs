@@ -396,10 +396,9 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         .iter()
         .find_map(|answer| answer.error.as_ref())
         .map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = op_error.or(sql_error).or_else(|| {
-        lab.iter()
-            .find_map(|group| guarantee_violation(group, &waiting.command))
-    });
+    let error = op_error
+        .or(sql_error)
+        .or_else(|| lab.iter().find_map(|group| verification_error(group, &waiting.command)));
 
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
@@ -425,15 +424,17 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     }
 }
 
-/// The error of a `verify` command that found a violated durability guarantee. None for any other command.
-fn guarantee_violation(model: Model, command: &Command) -> Option<String> {
+/// The error of a `verify` command that found a violated durability guarantee, or has no verdict. None for any other
+/// command.
+fn verification_error(model: Model, command: &Command) -> Option<String> {
     if *command != Command::VERIFY {
         return None;
     }
 
     match &model.verification.as_ref()?.verdict {
         Verdict::Broken(findings) => Some(format!("a durability guarantee was violated: {}", findings.join("; "))),
-        Verdict::Sound | Verdict::Unknown(_) => None,
+        Verdict::Unknown(why) => Some(format!("there is no verdict: {why}")),
+        Verdict::Sound => None,
     }
 }
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{ArgAction, Args};
 use replab_model::cluster::work::exam::{TRIALS, Trial};
 
 use super::values::{parse_duration, parse_report_path};
@@ -36,8 +36,9 @@ pub struct ExamArgs {
     /// No longer needed: the exam sees the writes of all functions.
     #[arg(long = "writes", value_name = "FUNCTION", hide = true)]
     pub functions: Vec<String>,
-    /// Exit with code 1 if a trial is inconclusive, too.
-    #[arg(long)]
+    /// Exit with code 1 if a trial is inconclusive, too. --strict=false allows inconclusive trials.
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
     pub strict: bool,
     #[command(flatten)]
     pub limits: ExamLimits,

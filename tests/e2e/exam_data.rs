@@ -219,15 +219,15 @@ fn disconnect_catches_a_driver_that_repeats_at_once() {
 }
 
 #[lab_test(extended)]
-fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
+fn what_cannot_be_seen_is_inconclusive_and_fails_unless_that_is_allowed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
 
     let identical = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
     for (strict, code, element) in [
-        ("", 0, "<skipped message=\"inconclusive"),
-        ("--strict", 1, "<failure message=\"inconclusive"),
+        ("--strict=false", 0, "<skipped message=\"inconclusive"),
+        ("", 1, "<failure message=\"inconclusive"),
     ] {
         let trial = only_trial(exam(
             &env,
@@ -251,7 +251,7 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     );
 
     assert_eq!(
-        only_trial(exam(&env, "--only crash", &unlogged, 0)).grade,
+        only_trial(exam(&env, "--only crash", &unlogged, 1)).grade,
         Grade::Inconclusive
     );
     assert_eq!(read(&env, "count").trim(), "1");
@@ -262,7 +262,7 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
         sleep 40
         n=1000000; while n=$((n + 1)); do insert $n | psql -Xq; sleep 0.1; done"#;
     let options = "--only switchover --ttl 1s --start 6s --recover 60s";
-    let trial = only_trial(exam(&env, options, sleeper, 0));
+    let trial = only_trial(exam(&env, options, sleeper, 1));
     assert_eq!(trial.grade, Grade::Inconclusive, "{trial:?}");
     assert!(trial.why.contains("while its address was stale"), "{trial:?}");
 }

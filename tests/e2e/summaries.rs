@@ -97,3 +97,26 @@ fn closing_lines_say_that_their_reading_is_older_than_a_promotion() {
     let printed = String::from_utf8(replay("--headless")).unwrap();
     assert!(printed.contains(&outdated[1..]), "{printed}");
 }
+
+#[lab_test(ci)]
+fn verify_without_a_primary_fails_for_a_script_but_not_in_a_lesson() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    let lab = BackgroundLab::start(&env, &["--standbys", "1"]);
+    for (command, code) in [
+        ("verify", 0),
+        ("kill p", 0),
+        ("verify", 1),
+        ("promote s1", 0),
+        ("verify", 0),
+    ] {
+        let out = send(&env, &lab, command);
+        assert_eq!(out.status.code(), Some(code), "{command}: {out:?}");
+    }
+    drop(lab);
+
+    let (code, report) = play(&env, r#"{ do = "kill p" }, { do = "verify" }"#);
+    assert_eq!((code, report["verdict"].as_str()), (Some(0), Some("unknown")));
+}

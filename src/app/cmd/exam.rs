@@ -66,7 +66,7 @@ impl Exam {
     }
 }
 
-/// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
+/// Runs an exam, and returns the exit code: 1 if a trial failed or is inconclusive, 2 if the program can't be examined.
 pub(crate) async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
