@@ -309,13 +309,13 @@ fn questions_section(script: &Script) -> ReportSection {
         }
 
         let question = script.question_at_step(step)?;
-        let tone = match script.is_answered_correctly(step) {
+        let tone = match script.is_first_answer_correct(step) {
             Some(true) => Tone::Good,
             Some(false) => Tone::Warn,
             None => Tone::Plain,
         };
-        let answer = match script.answers.get(&step) {
-            Some(choice) => question.choices.get(*choice).map_or("", String::as_str),
+        let answer = match script.first_answer(step) {
+            Some(choice) => question.choices.get(choice).map_or("", String::as_str),
             None => "–",
         };
         let asked = question.text.trim_start_matches(['#', ' ']);

@@ -414,3 +414,16 @@ fn after_giving_up_only_a_goal_that_was_unmet_earns_points() {
         assert_eq!((lab.learner().points, lab.learner().finished), (points, true), "{goal}");
     }
 }
+
+#[test]
+fn every_count_of_right_answers_has_the_first_one() {
+    let mut earlier = Lab::of_file(LESSON, true);
+    earlier.key(Playback::Answer(0));
+    let mut resumed = Lab::of_file(LESSON, true);
+    resumed.resume_from(&earlier, "lab1");
+    resumed.keys(&[Playback::Answer(1), Playback::Next]);
+
+    assert_eq!(resumed.script().is_answered_correctly(0), Some(true));
+    assert_eq!(resumed.script().correct_and_total_answers(), (0, 1));
+    assert!(!resumed.learner().questions[0].right);
+}

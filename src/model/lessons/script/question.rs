@@ -60,9 +60,20 @@ impl Script {
         }
     }
 
-    /// Whether the question of a step was answered rightly; None if it has no answer.
+    /// Whether the latest answer to the question of a step was right; None if it has no answer.
     pub fn is_answered_correctly(&self, step: usize) -> Option<bool> {
         Some(*self.answers.get(&step)? == self.question_at_step(step)?.answer)
+    }
+
+    /// The answer that counts for the question of a step. A later one was given after the right answer had been shown.
+    pub fn first_answer(&self, step: usize) -> Option<usize> {
+        let recorded = self.learner.steps.get(&step).and_then(|record| record.first_answer);
+        recorded.or(self.answers.get(&step).copied())
+    }
+
+    /// Whether [`Self::first_answer`] was right; None if the question has no answer.
+    pub fn is_first_answer_correct(&self, step: usize) -> Option<bool> {
+        Some(self.first_answer(step)? == self.question_at_step(step)?.answer)
     }
 
     /// Whether the right answer to the question of a step must not be printed: a student's copy has passed it without
@@ -87,14 +98,14 @@ impl Script {
         })
     }
 
-    /// Right answers and all answers, to the questions whose answer was shown.
+    /// Right first answers and all first answers, to the questions whose answer was shown.
     pub fn correct_and_total_answers(&self) -> (usize, usize) {
         let revealed = self
             .steps
             .iter()
             .take(self.at)
             .filter_map(Step::revealed_question_index);
-        let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_correctly(step)).collect();
+        let answered: Vec<bool> = revealed.filter_map(|step| self.is_first_answer_correct(step)).collect();
         (answered.iter().filter(|right| **right).count(), answered.len())
     }
 
