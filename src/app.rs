@@ -577,6 +577,15 @@ async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report,
     let mut recorder = session.recorder.take();
     if let Some(recorder) = &mut recorder {
         recorder.close();
+        if let Some(backup) = &recorder.backup {
+            let message = format!(
+                "the previous {} was copied to {}",
+                recorder.path.display(),
+                backup.display()
+            );
+            // The terminal may be gone.
+            let _ = print::print_message(&message);
+        }
     }
 
     let closing = async {

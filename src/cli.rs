@@ -17,6 +17,7 @@ mod global_options;
 mod help;
 mod homework;
 pub mod output_file;
+pub(crate) mod output_format;
 mod shell;
 mod testdb;
 mod up;

@@ -24,6 +24,7 @@ for lesson in "$@"; do
     fi
     # Builds the templates first, to keep that out of the recording.
     XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime $runtime --postgres 18 --headless --quiet
+    rm -f "$file"
     tmux new-session -d -s "$screen" -x 120 -y 40 \
         "XDG_STATE_HOME='$state' COLORTERM=truecolor LC_ALL=C.UTF-8 '$replab' play $lesson --runtime $runtime --postgres 18 --record '$file'"
     shows() { tmux capture-pane -p -t "$screen" | grep -q "$1"; }

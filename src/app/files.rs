@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use replab_scenario::regular_file;
 
+use crate::app::paths;
+
 /// Reads a regular file. For any other file type, the error names it.
 pub(super) fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
@@ -30,14 +32,36 @@ pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Renames `a.html` to `a.LABEL-1.html`, or to the next free number. Returns the new path.
 pub(super) fn move_to_backup(path: &Path, label: &str) -> io::Result<PathBuf> {
-    let extension = path.extension().unwrap_or_default().display();
-    let unused_name = (1..1_000)
-        .map(|n| path.with_extension(format!("{label}-{n}.{extension}")))
-        .find(|name| fs::symlink_metadata(name).is_err());
-    let backup =
-        unused_name.ok_or_else(|| io::Error::other(format!("too many {label} files next to {}", path.display())))?;
+    let backup = unused_name(path, label);
     fs::rename(path, &backup)?;
     Ok(backup)
+}
+
+/// Copies `a.toml` to `a.backup-1.toml`, or to the next free number, with its permissions. If its folder isn't writable,
+/// the copy is in the state directory. Returns the path of the copy.
+pub(super) fn copy_to_backup(path: &Path) -> io::Result<PathBuf> {
+    let copy_beside = |original: &Path| {
+        let backup = unused_name(original, "backup");
+        fs::copy(path, &backup).map(|_| backup)
+    };
+
+    match copy_beside(path) {
+        Err(why) if why.kind() == io::ErrorKind::PermissionDenied => {
+            let folder = paths::xdg_base_dirs().map_err(io::Error::other)?.state.join("backups");
+            fs::create_dir_all(&folder)?;
+            copy_beside(&folder.join(path.file_name().unwrap_or_default()))
+        }
+        copied => copied,
+    }
+}
+
+fn unused_name(path: &Path, label: &str) -> PathBuf {
+    let extension = path.extension().unwrap_or_default().display();
+    let mut names =
+        (1..=u32::MAX).map(|n| path.with_extension(format!("{label}-{n}.{extension}").trim_end_matches('.')));
+    names
+        .find(|name| fs::symlink_metadata(name).is_err())
+        .unwrap_or_default()
 }
 
 /// Treats an error of this kind as success.

@@ -1,9 +1,9 @@
 //! Records a running lab: writes each message to a file, with an index for seeking. On failure the recording ends and
 //! the lab continues. Only a hand-in is kept in memory instead, until it can be written.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek as _, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
@@ -28,6 +28,7 @@ const RETAINED_COUNT: usize = 20;
 const RETAINED_BYTES: u64 = 500 << 20;
 
 const MAX_HEADER_BYTES: u64 = 64 << 10;
+const ACCOUNT_FILE: &str = "account-id";
 
 #[derive(Debug)]
 pub enum RecordingTarget {
@@ -49,6 +50,8 @@ pub struct Recorder {
     pub path: PathBuf,
     /// What was at `path` before. It stays until the lab has started, and `file` is a temporary one until then.
     earlier_file: Option<File>,
+    /// Where that file was copied to.
+    pub backup: Option<PathBuf>,
     /// Why it ended early, if it did.
     pub ended: Option<String>,
     /// Whether the end marker was written.
@@ -74,6 +77,10 @@ impl Recorder {
         lab_config: &LabConfig,
         seed: Option<u64>,
     ) -> Result<Option<Self>> {
+        let is_hand_in = lab_config
+            .script
+            .as_ref()
+            .is_some_and(|script| script.hand_in.is_some());
         let header = Header {
             replab_recording: FORMAT,
             replab: env!("CARGO_PKG_VERSION").to_owned(),
@@ -83,6 +90,7 @@ impl Recorder {
             title: lab_config.script.as_ref().map(|script| script.title.clone()),
             started: jiff::Timestamp::now().to_string(),
             seed,
+            account: if is_hand_in { account_id() } else { None },
         };
 
         if let Some(target) = target {
@@ -134,6 +142,7 @@ impl Recorder {
             file,
             path,
             earlier_file,
+            backup: None,
             ended: None,
             closed: false,
             full: false,
@@ -145,7 +154,7 @@ impl Recorder {
         })
     }
 
-    /// Overwrites the file that had the recording's name, if there was one. Call this once the lab has started.
+    /// Backs up and overwrites the file that had the recording's name, if there was one. Call this once the lab has started.
     pub fn replace_earlier_file(&mut self) {
         if let Some(target) = self.earlier_file.take()
             && let Err(error) = self.move_into(target)
@@ -155,6 +164,7 @@ impl Recorder {
     }
 
     fn move_into(&mut self, mut target: File) -> io::Result<()> {
+        self.backup = Some(files::copy_to_backup(&self.path)?);
         target.set_len(0)?;
         self.file.rewind()?;
         io::copy(&mut self.file, &mut target)?;
@@ -279,12 +289,34 @@ fn create_locked(path: &Path) -> io::Result<File> {
         .truncate(false)
         .mode(0o600)
         .open(path)?;
+    let existing = file.metadata()?;
+    if existing.is_file() && existing.mode() & 0o077 != 0 {
+        // Some file systems have no permissions.
+        let changed = file.set_permissions(Permissions::from_mode(0o600));
+        if changed.is_err() && existing.uid() != rustix::process::geteuid().as_raw() {
+            return Err(io::Error::other("it belongs to another user; choose another name"));
+        }
+    }
 
     // The lock keeps other labs from pruning or overwriting this file. Some file systems don't support locks.
     if let Err(error) = file.try_lock() {
         tracing::debug!(%error, "the recording is not locked");
     }
     Ok(file)
+}
+
+/// The ID in the state directory, which is created when it is first needed. None if that can't be written.
+fn account_id() -> Option<String> {
+    let dir = paths::xdg_base_dirs().ok()?.state;
+    let path = dir.join(ACCOUNT_FILE);
+    if !path.exists() {
+        fs::create_dir_all(&dir).ok()?;
+        let mut new = tempfile::NamedTempFile::new_in(&dir).ok()?;
+        write!(new, "{:016x}", fastrand::u64(..)).ok()?;
+        // Another lab may have created it meanwhile.
+        let _ = new.persist_noclobber(&path);
+    }
+    fs::read_to_string(path).ok()
 }
 
 /// The user's home directory, as `HOME` names it and with its symbolic links resolved.

@@ -18,6 +18,7 @@ use replab_model::{Lab, LabStage, NodeName, Stamp, Submitted, submit, update};
 use replab_pg::overload;
 use replab_pg::secret::TemplateKey;
 use replab_pg::sql::{DATABASE, LESSON_ROLE};
+use replab_recording::PasswordMask;
 use replab_runtime::AnyRuntime;
 use replab_scenario::SHIPPED;
 use replab_ui::class::Schedule;
@@ -98,6 +99,7 @@ pub struct LabSession {
     /// How often the nodes are probed for each group, in milliseconds.
     probe_intervals_ms: BTreeMap<usize, u64>,
     pub recorder: Option<Recorder>,
+    passwords: PasswordMask,
     /// The servers that client applications were last routed to; None until one asks for addresses.
     targets: Option<RoleHolders>,
     /// The control socket; None if it isn't open.
@@ -157,6 +159,7 @@ impl LabSession {
             detector: None,
             probe_intervals_ms: BTreeMap::new(),
             recorder,
+            passwords: PasswordMask::default(),
             targets: None,
             socket: None,
             pending_env_requests: Vec::new(),
@@ -302,7 +305,8 @@ impl LabSession {
         }
     }
 
-    fn record_and_apply_message(&mut self, at: Stamp, msg: Msg) {
+    fn record_and_apply_message(&mut self, at: Stamp, mut msg: Msg) {
+        self.passwords.mask(&mut msg);
         self.record(at, &msg);
 
         // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
@@ -377,7 +381,8 @@ impl LabSession {
     }
 
     /// Submits a command. The journal reports a refusal too, so a caller that shows it may ignore the result.
-    pub fn submit(&mut self, command: Command, origin: CommandOrigin) -> Submitted {
+    pub fn submit(&mut self, mut command: Command, origin: CommandOrigin) -> Submitted {
+        self.passwords.mask_command(&mut command);
         let is_from_exam = self.lab.shared.is_from_exam(origin);
         // The task may have begun since the last tick.
         self.classroom.sync_pair(&self.lab);
@@ -393,7 +398,8 @@ impl LabSession {
         submitted
     }
 
-    fn execute_effect(&mut self, group: usize, effect: Effect) {
+    fn execute_effect(&mut self, group: usize, mut effect: Effect) {
+        self.passwords.restore(&mut effect);
         match effect {
             Effect::Run(id, action) => {
                 let context = Arc::clone(&self.context);

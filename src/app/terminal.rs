@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::idle::IdleTimer;
 use self::screen::Screen;
-use crate::app::cmd::homework::{attempt_rule, describe_attempt_rule};
+use crate::app::cmd::homework::describe_attempt_rule;
 use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
@@ -159,7 +159,9 @@ pub(super) async fn show_lab_until_quit(
 
     loop {
         if live.session.lab.shared.stage == LabStage::Live && std::mem::take(&mut must_state_rule) {
-            live.screen.view.add_to_toast(attempt_rule(&course).describe());
+            live.screen
+                .view
+                .add_to_toast(course.attempt.unwrap_or_default().describe());
         }
         if let Some(bookmark) = bookmark_to_offer.take_if(|_| live.session.lab.shared.stage == LabStage::Live) {
             live.screen.view.windows.push(Box::new(ConfirmWindow {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use replab_chaos::kinds::ChaosFaultKind;
 
+use super::output_format::OutputFormat;
 use super::values::{fault_kind_parser, parse_duration, parse_report_path, parse_writable_path};
 
 /// The arguments of `replab chaos`.
@@ -40,6 +41,6 @@ pub struct ChaosArgs {
     #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
     pub reports: Vec<PathBuf>,
     /// Where to write a failed run as a scenario; default: ./chaos-SEED.toml.
-    #[arg(long, value_name = "FILE.toml", value_parser = parse_writable_path)]
+    #[arg(long, value_name = "FILE.toml", value_parser = OutputFormat::TOML.after(parse_writable_path))]
     pub write: Option<PathBuf>,
 }

@@ -16,8 +16,8 @@ pub struct ExportArgs {
     /// Write an asciicast for asciinema; by default next to the recording, - for standard output.
     #[arg(long, value_name = "OUT.cast", num_args = 0..=1)]
     pub cast: Option<Option<PathBuf>>,
-    /// The asciicast version: 3, or 2 for older players.
-    #[arg(long, value_name = "N", default_value_t = 3, requires = "cast", value_parser = clap::value_parser!(u8).range(2..=3))]
+    /// The asciicast version: 2, which asciinema 2 and 3 both play, or 3.
+    #[arg(long, value_name = "N", default_value_t = 2, requires = "cast", value_parser = clap::value_parser!(u8).range(2..=3))]
     pub cast_version: u8,
     /// Write a self-contained HTML page with the playback, the lesson's texts and its questions.
     #[arg(long, value_name = "OUT.html", num_args = 0..=1)]

@@ -38,7 +38,7 @@ pub struct GlobalOptions {
     #[arg(long, global = true, value_name = "SIZE", default_value = "1GB", value_parser = parse_byte_size)]
     #[arg(env = "REPLAB_DISK_FLOOR", hide_env_values = true)]
     pub disk_floor: u64,
-    /// Record the lab into this file; otherwise the recording is saved in the state directory.
+    /// Record the lab into this file, after making a backup of an earlier one; otherwise the recording is saved in the state directory.
     #[arg(long, global = true, value_name = "FILE", value_parser = recording_path_parser())]
     pub record: Option<PathBuf>,
     /// Share the lab with browsers at this listen address, e.g. 192.168.1.5 or 192.168.1.5:8080.

@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{ArgAction, Args};
 use replab_homework::is_placeholder_name;
 use replab_model::vocabulary::text::is_terminal_control_char;
 use replab_scenario::course::AttemptRule;
 
+use super::output_format::OutputFormat;
 use super::values::{parse_output_path, parse_writable_path};
 
 const MAX_NAME_CHARS: usize = 100;
@@ -16,7 +17,8 @@ const MAX_NAME_CHARS: usize = 100;
 #[derive(Args, Clone, Debug)]
 pub struct HandInArgs {
     /// Record your work into this new file, for your teacher's `replab grade`; needs --name.
-    #[arg(long, value_name = "OUT.replab", requires = "name", conflicts_with = "headless", value_parser = parse_writable_path)]
+    #[arg(long, value_name = "OUT.replab", requires = "name", conflicts_with = "headless")]
+    #[arg(value_parser = OutputFormat::RECORDING.after(parse_writable_path))]
     pub hand_in: Option<PathBuf>,
     /// Your name in the hand-in.
     #[arg(long, value_name = "NAME", requires = "hand_in", value_parser = parse_student_name)]
@@ -29,7 +31,7 @@ pub struct StudentCopyArgs {
     /// A lesson number, name or file.
     pub lesson: String,
     /// The file to write. Only an earlier student's copy is overwritten.
-    #[arg(value_name = "OUT.toml", value_parser = parse_writable_path)]
+    #[arg(value_name = "OUT.toml", value_parser = OutputFormat::TOML.after(parse_writable_path))]
     pub out: PathBuf,
     /// Keep only the first N hints of each step. A last hint that is the solution is always left out.
     #[arg(long, value_name = "N")]
@@ -46,16 +48,14 @@ pub struct GradeArgs {
     /// course's lesson of the same title. The first file supplies the answers and the points.
     #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
     pub lessons: Vec<String>,
-    /// Which of a student's attempts at one lesson counts; default: the course's rule, or else last. With first-answer, the
+    /// Which of a student's attempts at one lesson counts; default: the course's rule, or else highest. With first-answer, the
     /// first result of each question and task counts, across all attempts.
     #[arg(long, value_name = "WHICH", value_parser = attempt_rule_parser())]
     pub attempt: Option<AttemptRule>,
-    /// The rule if neither --attempt nor the course names one. A hosted class passes this.
-    #[arg(long, hide = true, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
-    pub default_attempt: AttemptRule,
     /// If the class has played editions of a lesson with different maximum points, scale each student's points to the
-    /// highest maximum, so that full marks stay full marks.
-    #[arg(long)]
+    /// highest maximum, so that full marks stay full marks. --scale-editions=false gives the raw points.
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
     pub scale_editions: bool,
     /// A TOML file with later due dates for single students; needs --course.
     #[arg(long, value_name = "FILE")]
@@ -67,7 +67,7 @@ pub struct GradeArgs {
     #[arg(long)]
     pub semicolons: bool,
     /// Write the points that were earned on time, as a CSV file for the Moodle or Canvas gradebook.
-    #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+    #[arg(long, value_name = "FILE", value_parser = OutputFormat::CSV.after(parse_output_path))]
     pub gradebook: Option<PathBuf>,
     /// Leave out the seats of a hosted class that have these login names, separated by commas.
     #[arg(long, value_name = "LOGINS", value_delimiter = ',')]

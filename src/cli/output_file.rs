@@ -7,15 +7,16 @@
 //! recording and a lesson with a typo are protected too.
 
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, BufRead as _, Read as _};
 use std::path::Path;
 
-use flate2::bufread::GzDecoder;
+use flate2::bufread::{GzDecoder, MultiGzDecoder};
 use replab_scenario::regular_file;
 
 use super::UsageError;
 
 const MAX_INSPECTED_BYTES: u64 = 1 << 20;
+const MAX_MESSAGE_BYTES: u64 = 8 << 20;
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
 /// Every format of recording begins with this, once it is decompressed.
@@ -25,8 +26,9 @@ const LESSON_KEYS: [&str; 5] = ["title", "summary", "step", "part", "lessons"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
-    /// A recording, which may be a hand-in.
     Recording,
+    /// A recording with a student's work. No output may replace it.
+    HandIn,
     /// A lesson or a course file.
     Lesson,
     /// A zip or gzip file, such as a course platform's download of hand-ins.
@@ -45,7 +47,8 @@ pub fn check(path: &Path, output: FileKind) -> Result<(), UsageError> {
     let description = match detect_kind(&start) {
         existing if existing == output => return Ok(()),
         FileKind::Other => return Ok(()),
-        FileKind::Recording => "a recording or a hand-in",
+        FileKind::Recording => "a recording",
+        FileKind::HandIn => "a hand-in",
         FileKind::Lesson => "a lesson or a course",
         FileKind::Archive => "an archive that may contain hand-ins",
     };
@@ -69,7 +72,9 @@ fn read_start(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn detect_kind(start: &[u8]) -> FileKind {
-    if is_recording(start) {
+    if is_recording(start) && has_student(start) {
+        FileKind::HandIn
+    } else if is_recording(start) {
         FileKind::Recording
     } else if start.starts_with(ZIP_MAGIC) || start.starts_with(GZIP_MAGIC) {
         FileKind::Archive
@@ -87,6 +92,17 @@ fn is_recording(start: &[u8]) -> bool {
         // It may have been decompressed on its way to the teacher.
         Err(_) => start.starts_with(RECORDING_MAGIC),
     }
+}
+
+/// The first message names the student. It follows the header and the link of the first chunk.
+fn has_student(recording: &[u8]) -> bool {
+    let text: Box<dyn io::Read> = if recording.starts_with(GZIP_MAGIC) {
+        Box::new(MultiGzDecoder::new(recording))
+    } else {
+        Box::new(recording)
+    };
+    let first_message = io::BufReader::new(text.take(MAX_MESSAGE_BYTES)).lines().nth(2);
+    first_message.is_some_and(|line| line.is_ok_and(|line| line.contains(r#""hand_in":{"#)))
 }
 
 fn is_lesson(start: &[u8]) -> bool {

@@ -12,6 +12,7 @@ use replab_model::vocabulary::text::is_setting_name;
 use rustix::fs::{Access, access};
 
 use super::output_file::{self, FileKind};
+use super::output_format::OutputFormat;
 
 pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write a setting as NAME=VALUE")?;
@@ -43,7 +44,8 @@ pub(super) fn parse_output_path(text: &str) -> Result<PathBuf, String> {
 }
 
 pub(super) fn recording_path_parser() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| output_file::check(&path, FileKind::Recording).map(|()| path))
+    let replaceable = |path: PathBuf| output_file::check(&path, FileKind::Recording).map(|()| path);
+    OutputFormat::RECORDING.after(PathBufValueParser::new().try_map(replaceable))
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.

@@ -11,12 +11,12 @@ use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::vocabulary::error_report::ErrorReport;
+use replab_model::vocabulary::passwords;
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
 use replab_observe::inspect::Controls;
 use replab_pg::conf::{InvalidSetting, PASSFILE, Setting};
-use replab_pg::conninfo;
 use replab_pg::console::Privileges;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::secret::{Passwords, Secret, TemplateKey};
@@ -156,9 +156,9 @@ impl Context {
 
     /// A line of a log without the lab's passwords, and without those in connection strings.
     pub(super) fn without_secrets(&self, line: &str) -> String {
-        let mut line = conninfo::without_passwords(line);
+        let mut line = passwords::without_passwords(line);
         for secret in self.secrets() {
-            line = line.replace(secret.reveal(), conninfo::HIDDEN);
+            line = line.replace(secret.reveal(), passwords::HIDDEN);
         }
         line
     }

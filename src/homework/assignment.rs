@@ -20,4 +20,6 @@ pub struct GradingRules {
     /// The login names that get a row even without a hand-in.
     pub enrolled: Vec<String>,
     pub extensions: Vec<Extension>,
+    /// When the work is graded. It decides who still has time.
+    pub now: jiff::Timestamp,
 }

@@ -50,6 +50,8 @@ pub struct AttemptPart {
     /// When its file breaks off; None if that is complete.
     pub(super) damaged_at: Option<Timestamp>,
     pub(super) max_points: u32,
+    /// Whether the student played a built-in lesson in place of the teacher's version of it.
+    pub(super) is_substitute: bool,
     /// The maximum that its points are scaled to; None if they count as they are.
     #[serde(skip)]
     pub(super) scaled_max_points: Option<u32>,
@@ -83,6 +85,21 @@ pub(super) struct Outcome {
 }
 
 impl AttemptPart {
+    /// The maximum of its own edition.
+    pub fn max_points(&self) -> u32 {
+        self.max_points
+    }
+
+    /// A built-in lesson that stands in for the teacher's is never scaled, because it lacks some of the work.
+    pub(super) fn is_scalable(&self) -> bool {
+        !self.is_substitute && self.max_points > 0
+    }
+
+    /// Lets its points count as a share of this maximum, if they can be scaled.
+    pub fn scale_to(&mut self, maximum: u32) {
+        self.scaled_max_points = self.is_scalable().then_some(maximum);
+    }
+
     pub(super) fn points_until(&self, due: Timestamp) -> u32 {
         self.sum_until(&self.outcomes, due)
     }
@@ -100,12 +117,12 @@ impl AttemptPart {
     /// Rounds to the nearest point. The new maximum is never lower, so only full marks become full marks.
     fn scaled(&self, points: u32) -> u32 {
         match self.scaled_max_points {
-            Some(maximum) if self.max_points > 0 => {
+            Some(maximum) => {
                 let own = u64::from(self.max_points);
                 let rounded = (u64::from(points) * u64::from(maximum) + own / 2) / own;
                 u32::try_from(rounded).unwrap_or(maximum)
             }
-            _ => points,
+            None => points,
         }
     }
 }

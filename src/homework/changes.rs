@@ -93,6 +93,7 @@ fn changed_lesson_flag(choice: &Choice, script: &Script, pairs: &[Pair], played:
         kind: FlagKind::ChangedLesson,
         why,
         needs_attention: !is_same_work || uncertain.is_some(),
+        leaves_work_ungraded: unpaired > 0,
     })
 }
 

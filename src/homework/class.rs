@@ -1,6 +1,6 @@
 //! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use replab_model::vocabulary::text::joined;
 use replab_report::learner::QuestionReport;
@@ -10,7 +10,7 @@ use crate::assignment::Assignment;
 use crate::evaluation::EditionSummary;
 use crate::{
     Flag, FlagKind, GradedFile, Grades, GradingRules, LessonResults, Lessons, QuestionResults, SkippedFile, Student,
-    scores, students,
+    extensions, scores, students, withheld,
 };
 
 /// A flag names at most so many other files.
@@ -27,16 +27,14 @@ impl Grades {
         }
 
         let mut students = students::collect(files, &skipped, &rules.enrolled);
-        for student in &mut students {
-            grant_extensions(student, &lessons, rules);
-        }
+        let unclear_extensions = extensions::grant(&mut students, &lessons, &rules.extensions);
 
         for lesson in &mut lessons {
             lesson.questions = question_results(&students, &lesson.lesson);
             score_lesson(lesson, &mut students, rules);
         }
         let assigned = lessons.iter().filter(|lesson| lesson.assigned);
-        Self {
+        let mut grades = Self {
             replab_grades: 1,
             attempt: rules.attempt,
             scale_editions: rules.scales_editions,
@@ -45,21 +43,10 @@ impl Grades {
             lessons,
             students,
             skipped,
-        }
-    }
-
-    /// A note that names the option for scaling, if a lesson was played in editions with different maxima without it.
-    pub fn describe_unscaled_editions(&self) -> Option<String> {
-        let hand_ins = self.students.iter().flat_map(|student| &student.hand_ins);
-        let scalable = hand_ins.filter(|hand_in| hand_in.is_scalable);
-        let lessons: BTreeSet<&String> = scalable.filter_map(|hand_in| hand_in.lesson.as_ref()).collect();
-        (!self.scale_editions && !lessons.is_empty()).then(|| {
-            format!(
-                "the class has played editions of {} with different maximum points, so some students can't reach full \
-                 marks. Pass --scale-editions to scale each student's points to the highest maximum",
-                joined(lessons, ", ")
-            )
-        })
+            unclear_extensions,
+        };
+        withheld::withhold_uncertain_grades(&mut grades, rules.now);
+        grades
     }
 }
 
@@ -101,22 +88,6 @@ fn column(name: &str, edition: &EditionSummary, assignment: Option<&Assignment>)
     }
 }
 
-/// The last extension for a part counts, if it is later than the part's own date.
-fn grant_extensions(student: &mut Student, lessons: &[LessonResults], rules: &GradingRules) {
-    for extension in &rules.extensions {
-        if student.is_called(&extension.student) {
-            student
-                .extensions
-                .insert(extension.part.clone(), extension.due.timestamp());
-        }
-    }
-    student.extensions.retain(|part, due| {
-        lessons
-            .iter()
-            .any(|lesson| lesson.part.as_ref() == Some(part) && lesson.due < Some(*due))
-    });
-}
-
 /// Adds a lesson's points to each student.
 fn score_lesson(column: &LessonResults, students: &mut [Student], rules: &GradingRules) {
     for student in students {
@@ -133,25 +104,24 @@ fn score_lesson(column: &LessonResults, students: &mut [Student], rules: &Gradin
     }
 }
 
-/// Flags the hand-ins whose edition has a lower maximum than the lesson's column, and scales them if that is asked for.
-/// A built-in lesson that stands in for the teacher's is never scaled, because it lacks some of the work.
+/// Flags the hand-ins whose edition has a lower maximum than the lesson's column, and scales them unless the teacher
+/// wants the raw points.
 fn handle_other_editions(files: &mut [GradedFile], column: &LessonResults, rules: &GradingRules) {
     let maximum = column.max_points;
     for file in files {
-        let own = file.result.part.max_points;
+        let part = &mut file.result.part;
+        let own = part.max_points;
         if file.result.lesson.as_ref() != Some(&column.lesson) || own == maximum {
             continue;
         }
 
-        file.result.is_scalable = !file.is_substitute && own > 0;
-        let is_scaled = file.result.is_scalable && rules.scales_editions;
-        file.result.part.scaled_max_points = is_scaled.then_some(maximum);
-        let advice = match (file.result.is_scalable, is_scaled) {
-            (true, true) => "the points are scaled",
-            (true, false) => "--scale-editions scales the points",
-            (false, _) => "you may want to scale the points",
-        };
-        let why = format!("in this student's edition, the lesson's maximum is {own}, not {maximum}; {advice}");
+        if rules.scales_editions {
+            part.scale_to(maximum);
+        }
+        let is_scaled = part.scaled_max_points.is_some();
+        let effect = if is_scaled { "are scaled" } else { "are not scaled" };
+        let why =
+            format!("in this student's edition, the lesson's maximum is {own}, not {maximum}; the points {effect}");
         file.result.flags.push(Flag {
             needs_attention: !is_scaled,
             ..Flag::new(FlagKind::OtherEdition, why)

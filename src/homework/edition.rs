@@ -3,8 +3,10 @@
 use std::cmp::Reverse;
 use std::iter::once;
 
+use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Metric;
 use replab_model::lessons::script::{Drill, Script, StepKind};
+use replab_model::vocabulary::passwords::without_passwords;
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 
 use crate::pairing::{Outline, Pair, shared_words_percent};
@@ -139,7 +141,8 @@ impl LessonEdition {
 
     /// Whether the hand-in was played with this lesson's cluster and writer.
     pub(crate) fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
-        self.scenario.topology == played.topology && self.scenario.writer == played.writer
+        let [ours, theirs] = [&self.scenario.topology, &played.topology].map(with_hidden_passwords);
+        ours == theirs && self.scenario.writer == played.writer
     }
 
     /// Whether the hand-in was played with this lesson's cluster and steps.
@@ -173,6 +176,15 @@ impl LessonEdition {
         pairs.extend(self.pair_goals(played));
         outline.is_same_work(&played.outline, &pairs) && views_of_tasks(script).eq(views_of_tasks(&played.script))
     }
+}
+
+/// A hand-in has placeholders for the passwords in its settings.
+fn with_hidden_passwords(topology: &Topology) -> Topology {
+    let mut topology = topology.clone();
+    for value in topology.settings.values_mut() {
+        *value = without_passwords(value);
+    }
+    topology
 }
 
 /// What the screen gives away during each task.

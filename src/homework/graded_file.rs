@@ -17,8 +17,8 @@ pub struct GradedFile {
     pub(super) submitter: Option<Submitter>,
     pub(super) identity: Vec<u8>,
     pub(super) edition: EditionSummary,
-    /// Whether the student played a built-in lesson in place of the teacher's version of it.
-    pub(super) is_substitute: bool,
+    /// See [`replab_recording::Header::account`].
+    pub(super) account: Option<String>,
     pub result: GradedHandIn,
 }
 
@@ -65,7 +65,7 @@ impl GradedFile {
             submitter: Submitter::from_path(&file),
             identity: played.identity.clone(),
             edition: EditionSummary::default(),
-            is_substitute: false,
+            account: played.account.clone(),
             result: GradedHandIn {
                 file,
                 started: played.started.map(|at| at.to_string()).unwrap_or_default(),
@@ -79,7 +79,6 @@ impl GradedFile {
     fn evaluate(&mut self, choice: &Choice, played: &ReplayedHandIn) {
         let evaluation = choice.evaluate(played);
         self.edition = evaluation.summary;
-        self.is_substitute = choice.is_substitute;
 
         let result = &mut self.result;
         result.lesson = Some(choice.name().to_owned());
@@ -90,6 +89,7 @@ impl GradedFile {
         result.part.steps = evaluation.steps;
         result.part.outcomes = evaluation.outcomes;
         result.part.is_same_work = evaluation.is_same_work;
+        result.part.is_substitute = choice.is_substitute;
         result.part.max_points = evaluation.learner.max_points;
         result.learner = Some(evaluation.learner);
     }
@@ -101,7 +101,11 @@ impl GradedFile {
         } else {
             FlagKind::DamagedFile
         };
-        self.add_flag(kind, format!("{why}; graded up to {}", played.now.format_elapsed()));
+        self.result.flags.push(Flag {
+            // A lab that was killed has written all that the student did until then.
+            leaves_work_ungraded: !played.is_unclosed,
+            ..Flag::new(kind, format!("{why}; graded up to {}", played.now.format_elapsed()))
+        });
 
         // A seat writes each result at once, and no upload can have cut its file off.
         if played.is_unclosed && login_of_seat(&self.result.file).is_some() {
@@ -137,7 +141,7 @@ impl GradedFile {
     }
 
     pub(super) fn has_flag(&self, kind: FlagKind) -> bool {
-        self.result.flags.iter().any(|flag| flag.kind == kind)
+        self.result.has_flag(kind)
     }
 
     /// Stands for a file that a platform's student has uploaded in place of a hand-in.

@@ -163,7 +163,8 @@ impl Lessons {
         let mut candidates = Vec::new();
         for lesson in &self.0 {
             for edition in &lesson.editions {
-                if edition.name() == played.script.file_stem() || edition.has_work_of(played) {
+                let is_similar = edition.name() == played.script.file_stem() || edition.has_work_of(played);
+                if is_similar && !have_different_numbers(edition.title(), &played.script.title) {
                     candidates.push((edition.shared_words_percent(&played.script), lesson));
                 }
             }
@@ -263,6 +264,14 @@ fn closest_edition<'a>(editions: Vec<&'a LessonEdition>, played: &ReplayedHandIn
             edition.count_shared_questions(played),
         ))
     })
+}
+
+/// Two files from `replab new` have nearly the same words, and are only told apart by the numbers in their titles.
+fn have_different_numbers(title: &str, other: &str) -> bool {
+    let number = |title: &str| title.strip_suffix(')')?.rsplit_once('(')?.1.parse::<u32>().ok();
+    number(title)
+        .zip(number(other))
+        .is_some_and(|(ours, theirs)| ours != theirs)
 }
 
 fn assignment_in(course: &Course, lesson: &CourseLesson) -> Option<Assignment> {

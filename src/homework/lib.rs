@@ -11,6 +11,7 @@ mod changes;
 mod class;
 mod edition;
 mod evaluation;
+mod extensions;
 mod graded_file;
 mod lessons;
 mod merged_files;
@@ -22,12 +23,14 @@ mod scores;
 mod steps;
 mod students;
 mod submitter;
+mod withheld;
 mod work;
 
 use std::collections::BTreeMap;
 
 pub use assignment::GradingRules;
 pub use attempts::{AttemptPart, Score, score};
+pub use extensions::UnclearExtension;
 pub use graded_file::GradedFile;
 pub use lessons::Lessons;
 use replab_report::learner::LearnerReport;
@@ -35,7 +38,9 @@ use replab_scenario::course::AttemptRule;
 pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
 pub use saved_attempt::SavedAttempt;
 use serde::Serialize;
+use submitter::Submitter;
 pub use submitter::{is_placeholder_name, login_of_seat};
+pub use withheld::WithheldGrade;
 
 /// The results of a class.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -45,7 +50,6 @@ pub struct Grades {
     /// Which of a student's hand-ins for one lesson counts.
     pub attempt: AttemptRule,
     /// Whether the students' points are scaled from their editions to each lesson's maximum.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scale_editions: bool,
     /// The sum over the lessons.
     pub max_points: u32,
@@ -56,6 +60,7 @@ pub struct Grades {
     pub students: Vec<Student>,
     /// The files that were not graded.
     pub skipped: Vec<SkippedFile>,
+    pub unclear_extensions: Vec<UnclearExtension>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -124,6 +129,8 @@ pub struct Student {
     pub hand_ins: Vec<GradedHandIn>,
     /// What they uploaded in assignments for which they have no hand-in.
     pub ungraded: Vec<UngradedUpload>,
+    /// The assigned lessons in which their grade isn't certain. The points above only cover what could be graded.
+    pub withheld: Vec<WithheldGrade>,
 }
 
 /// A file that a student has uploaded in place of a hand-in.
@@ -166,11 +173,28 @@ impl Student {
         let own_name = self.platform_name.as_ref().unwrap_or(&self.name);
         let mut names = vec![own_name.clone()];
         if let Some(id) = &self.platform_id {
-            names.extend([format!("{own_name} ({id})"), self.label()]);
+            names.extend([id.clone(), format!("{own_name} ({id})"), self.label()]);
         }
 
-        let wanted = students::comparable_name(name);
-        self.platform_id.as_deref() == Some(name) || names.iter().any(|own| students::comparable_name(own) == wanted)
+        let without_spacing = |name: &str| students::comparable_name(name).replace(' ', "");
+        let wanted = without_spacing(name);
+        names.iter().any(|own| without_spacing(own) == wanted)
+    }
+
+    /// Whether the path of this file names them. Moodle gives them another ID in each assignment.
+    fn has_uploaded(&self, file: &SkippedFile) -> bool {
+        let Some(submitter) = Submitter::from_path(&file.file) else {
+            return false;
+        };
+        let hand_ins = self.hand_ins.iter().map(|hand_in| &hand_in.file);
+        let paths = hand_ins.chain(self.ungraded.iter().map(|upload| &upload.file));
+        let mut own = paths.filter_map(|path| Submitter::from_path(path));
+        own.any(|own| own.id == submitter.id && own.name == submitter.name)
+    }
+
+    /// Whether the gradebook leaves their grade in this lesson empty.
+    pub fn is_withheld(&self, lesson: &LessonResults) -> bool {
+        self.withheld.iter().any(|grade| grade.lesson == lesson.lesson)
     }
 
     /// When this lesson is due for them.
@@ -218,17 +242,23 @@ pub struct GradedHandIn {
     question_positions: Vec<usize>,
     #[serde(skip)]
     regrade: merged_files::Regrade,
-    /// Whether its edition has a lower maximum than a classmate's, which scaling would make up for.
-    #[serde(skip)]
-    is_scalable: bool,
 }
 
 impl GradedHandIn {
+    fn is_of(&self, lesson: &LessonResults) -> bool {
+        self.lesson.as_ref() == Some(&lesson.lesson)
+    }
+
+    fn has_flag(&self, kind: FlagKind) -> bool {
+        self.flags.iter().any(|flag| flag.kind == kind)
+    }
+
     /// Notes that the file's damage, if it has any, has cost no result.
     fn excuse_damage(&mut self) {
         for flag in &mut self.flags {
             if flag.kind == FlagKind::DamagedFile {
                 flag.needs_attention = false;
+                flag.leaves_work_ungraded = false;
             }
         }
     }
@@ -241,6 +271,9 @@ pub struct Flag {
     pub why: String,
     /// Whether the grade may be wrong or unfair unless the teacher acts.
     pub needs_attention: bool,
+    /// Whether some of the file's work couldn't be read or matched, so that its points may be too low.
+    #[serde(skip)]
+    leaves_work_ungraded: bool,
 }
 
 impl Flag {
@@ -249,6 +282,7 @@ impl Flag {
             kind,
             why: why.into(),
             needs_attention: true,
+            leaves_work_ungraded: false,
         }
     }
 }

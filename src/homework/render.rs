@@ -49,7 +49,7 @@ fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
     if !student.extensions.is_empty() {
         total += " (extension)";
     }
-    if urgent_flags(student).next().is_some() {
+    if needs_attention(student) {
         total += " !";
     }
 
@@ -119,6 +119,22 @@ fn flags(student: &Student) -> impl Iterator<Item = (&str, &Flag)> {
 /// The flags that need the teacher's attention.
 fn urgent_flags(student: &Student) -> impl Iterator<Item = (&str, &Flag)> {
     flags(student).filter(|(_, flag)| flag.needs_attention)
+}
+
+fn needs_attention(student: &Student) -> bool {
+    urgent_flags(student).next().is_some() || !student.withheld.is_empty()
+}
+
+/// The student, the lessons and the cause of the grades that are withheld. Those with one cause are listed together.
+pub fn withheld_grades(grades: &Grades) -> Vec<[String; 3]> {
+    let mut rows = Vec::new();
+    for student in &grades.students {
+        for group in student.withheld.chunk_by(|a, b| a.why == b.why) {
+            let lessons = joined(group.iter().map(|grade| &grade.lesson), ", ");
+            rows.push([student.label(), lessons, group[0].why.clone()]);
+        }
+    }
+    rows
 }
 
 fn questions(grades: &Grades) -> impl Iterator<Item = (&LessonResults, &QuestionResults)> {
@@ -233,14 +249,13 @@ fn skipped_file_lines(grades: &Grades) -> Vec<String> {
 
 /// A self-contained page: the table, all questions, the flags, and what each student did.
 pub fn render_html(grades: &Grades) -> String {
-    let is_flagged = |student: &Student| urgent_flags(student).next().is_some();
-    let needs_attention =
-        grades.students.iter().any(is_flagged) || grades.skipped.iter().any(|file| file.needs_attention);
+    let has_warning =
+        grades.students.iter().any(needs_attention) || grades.skipped.iter().any(|file| file.needs_attention);
     let tone = |is_marked: bool| if is_marked { Tone::Warn } else { Tone::Plain };
     let sheet = ReportDocument {
         title: "Grades".to_owned(),
         learner: None,
-        verdict: (tone(needs_attention), summary(grades)),
+        verdict: (tone(has_warning), summary(grades)),
         findings: Vec::new(),
         sections: Vec::new(),
     };
@@ -249,7 +264,7 @@ pub fn render_html(grades: &Grades) -> String {
     let rows = grades
         .students
         .iter()
-        .map(|student| ReportRow::new(tone(is_flagged(student)), table_row(grades, student)));
+        .map(|student| ReportRow::new(tone(needs_attention(student)), table_row(grades, student)));
     let mut table = section("Points", &[], rows);
     table.head = table_head(grades);
 
@@ -272,6 +287,8 @@ pub fn render_html(grades: &Grades) -> String {
         }
     }
 
+    let withheld = withheld_grades(grades).into_iter();
+    let withheld = withheld.map(|cells| ReportRow::new(Tone::Warn, cells));
     let skipped = grades
         .skipped
         .iter()
@@ -287,6 +304,7 @@ pub fn render_html(grades: &Grades) -> String {
 
     let sections = [
         table,
+        section("Left empty in the gradebook", &["Student", "Lessons", "Why"], withheld),
         section("Flags (!)", &["Student", "File", "Flag", "Why"], flagged.into_iter()),
         section(
             "Questions",

@@ -9,7 +9,7 @@ use replab_model::lessons::script::{HandIn, Script};
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars, update};
 use replab_recording::bounded::{self, ReadError};
-use replab_recording::{Header, RecordingError};
+use replab_recording::{Header, PasswordMask, RecordingError};
 use sha2::{Digest as _, Sha256};
 
 use crate::pairing::Outline;
@@ -17,6 +17,8 @@ use crate::pairing::Outline;
 /// No more of a file is read: some five hours of a lesson.
 pub const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_MESSAGES: usize = 2_000_000;
+/// Commands, keys and their results take much longer to replay than samples. A lesson has a few hundred.
+const MAX_NOTABLE_MESSAGES: usize = 100_000;
 /// More than a valid lesson has.
 const MAX_STEPS: usize = 2_000;
 const MAX_NODES: usize = 128;
@@ -33,6 +35,8 @@ pub struct ReplayedHandIn {
     pub started: Option<jiff::Timestamp>,
     /// The version of replab that wrote it.
     pub version: String,
+    /// See [`Header::account`].
+    pub(super) account: Option<String>,
     /// The lesson as the student had it, with what the student did.
     pub script: Script,
     pub topology: Topology,
@@ -93,16 +97,11 @@ enum ReplayError {
     TooLong,
 }
 
-/// Replays a hand-in up to its first damage, or until `is_overdue`. None if it is no recording; the inner error says
-/// why a recording is no hand-in.
-pub fn replay_hand_in(bytes: &[u8], is_overdue: &dyn Fn() -> bool) -> Option<Result<ReplayedHandIn, String>> {
+/// Replays a hand-in up to its first damage. None if it is no recording; the inner error says why a recording is no
+/// hand-in. The limits count messages and bytes, so the result is the same on every machine.
+pub fn replay_hand_in(bytes: &[u8]) -> Option<Result<ReplayedHandIn, String>> {
     let mut replay = Replay::default();
-    let visit = |line: &[u8], at, msg| {
-        if replay.messages >= MAX_MESSAGES || (replay.messages.is_multiple_of(64) && is_overdue()) {
-            return Err(ReplayError::TooLong);
-        }
-        replay.apply(line, at, msg)
-    };
+    let visit = |line: &[u8], at, msg| replay.apply(line, at, msg);
 
     match bounded::read_messages(bytes, visit) {
         Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
@@ -116,8 +115,10 @@ pub fn replay_hand_in(bytes: &[u8], is_overdue: &dyn Fn() -> bool) -> Option<Res
 #[derive(Default)]
 struct Replay {
     lab: Lab,
+    passwords: PasswordMask,
     writer: WriterPlan,
     messages: usize,
+    notable_messages: usize,
     identity: Sha256,
     slept_us: u64,
     is_resumed: bool,
@@ -127,7 +128,12 @@ struct Replay {
 
 impl Replay {
     fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), ReplayError> {
-        let msg = match (msg, self.messages) {
+        self.notable_messages += usize::from(!msg.can_delay_redraw());
+        if self.messages >= MAX_MESSAGES || self.notable_messages > MAX_NOTABLE_MESSAGES {
+            return Err(ReplayError::TooLong);
+        }
+
+        let mut msg = match (msg, self.messages) {
             (Msg::Open(config), 0) => Msg::Open(Box::new(self.open(*config)?)),
             (Msg::Open(_), _) | (_, 0) => return Err(ReplayError::OutOfOrder),
             (msg, number) => {
@@ -138,6 +144,7 @@ impl Replay {
             }
         };
 
+        self.passwords.mask(&mut msg);
         if let Msg::Slept(ms) = msg {
             self.slept_us = self.slept_us.saturating_add(ms.saturating_mul(1_000));
         }
@@ -213,6 +220,7 @@ impl Replay {
             hand_in,
             started: header.started.parse().ok(),
             version: clip_chars(&header.replab, NAME_CHARS),
+            account: header.account.clone(),
             first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
             outline: Outline::of(&script),
             script,

@@ -49,14 +49,14 @@ fn several_attempts_flag(score: &Score, rule: AttemptRule) -> Flag {
         None => "each first result counts".to_owned(),
     };
     let has_better_attempt = score.attempts.iter().any(|points| *points > score.points);
+    let why = format!(
+        "the attempts scored {}; {choice} (--attempt {})",
+        joined(&score.attempts, ", "),
+        rule.word()
+    );
     Flag {
-        kind: FlagKind::SeveralAttempts,
-        why: format!(
-            "the attempts scored {}; {choice} (--attempt {})",
-            joined(&score.attempts, ", "),
-            rule.word()
-        ),
         needs_attention: has_better_attempt && score.chosen_attempt.is_some(),
+        ..Flag::new(FlagKind::SeveralAttempts, why)
     }
 }
 

@@ -1,14 +1,20 @@
 //! Decides which files belong to one student. Each person whom a platform names gets exactly one row, or a flag that
 //! says why not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use replab_model::vocabulary::text::{is_terminal_control_char, joined};
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::submitter::{Submitter, is_placeholder_name, is_zip};
 use crate::{FlagKind, GradedFile, SkippedFile, Student, UngradedUpload};
 
-/// Keeps students of one name apart: the platform's ID, and a typed name, a folder or a file.
+const IN_TWO_FOLDERS: &str =
+    "another folder has this name too. If both belong to the same student, put the files into one folder";
+const FROM_TWO_ACCOUNTS: &str = "this name has handed in the lesson from two computers or accounts. If both belong to \
+                                 the same student, remove the files of the attempt that shouldn't count";
+
+/// Keeps students of one name apart: the platform's ID or an account, and a typed name, a folder or a file.
 type StudentKey = [String; 2];
 
 /// A file whose path names a student.
@@ -59,7 +65,9 @@ fn students_of_one_name(files: Vec<GradedFile>) -> Vec<Student> {
         let mut file = original.clone();
         let key = match Upload::of(original) {
             None if file.has_flag(FlagKind::NoName) => [String::new(), file.result.file.clone()],
-            None if file.has_flag(FlagKind::SameName) => [String::new(), folder_of(&file).to_owned()],
+            None if file.has_flag(FlagKind::SameName) => {
+                [file.account.clone().unwrap_or_default(), folder_of(&file).to_owned()]
+            }
             None => StudentKey::default(),
             Some(upload) if upload.submitter.is_certain() => {
                 let person = people
@@ -236,32 +244,35 @@ fn folder_of(file: &GradedFile) -> &str {
     file.result.file.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
-/// A name in lower case and decomposed, so that Émile sorts with E.
+/// A name in lower case, with single spaces, and decomposed, so that Émile sorts with E.
 pub(super) fn comparable_name(name: &str) -> String {
-    name.to_lowercase().nfd().collect()
+    let visible = name.replace(|c: char| is_terminal_control_char(c) && !c.is_whitespace(), "");
+    joined(visible.split_whitespace(), " ").to_lowercase().nfd().collect()
 }
 
-/// Flags the files of a name that has hand-ins for one lesson in two folders. They may be from two people, since many
-/// platforms give each student a folder.
+/// Flags the files of a name that has hand-ins for one lesson in two folders, or from two accounts. They may be from
+/// two people, since many platforms give each student a folder.
 fn flag_same_names(files: &mut [GradedFile]) {
     let has_only_typed_name = |file: &GradedFile| file.submitter.is_none() && !is_placeholder_name(&file.student);
     let mut first_folders = BTreeMap::new();
-    let mut ambiguous = BTreeSet::new();
+    let mut first_accounts = BTreeMap::new();
+    let mut ambiguous = BTreeMap::new();
     for file in files.iter().filter(|file| has_only_typed_name(file)) {
         let name = comparable_name(&file.student);
-        let first_folder = *first_folders
-            .entry((name.clone(), &file.result.lesson))
-            .or_insert(folder_of(file));
-        if first_folder != folder_of(file) {
-            ambiguous.insert(name);
+        let key = (name.clone(), &file.result.lesson);
+        if *first_folders.entry(key.clone()).or_insert(folder_of(file)) != folder_of(file) {
+            ambiguous.entry(name.clone()).or_insert(IN_TWO_FOLDERS);
+        }
+        if let Some(account) = &file.account
+            && *first_accounts.entry(key).or_insert(account) != account
+        {
+            ambiguous.insert(name, FROM_TWO_ACCOUNTS);
         }
     }
 
-    for file in files {
-        if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
-            let why =
-                "another folder has this name too. If both belong to the same student, put the files into one folder";
-            file.add_flag(FlagKind::SameName, why);
+    for file in files.iter_mut().filter(|file| has_only_typed_name(file)) {
+        if let Some(why) = ambiguous.get(&comparable_name(&file.student)) {
+            file.add_flag(FlagKind::SameName, *why);
         }
     }
 }

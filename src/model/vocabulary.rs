@@ -6,6 +6,7 @@ pub mod error_report;
 pub mod ids;
 pub(crate) mod lsn;
 pub(crate) mod mutex;
+pub mod passwords;
 pub mod ranges;
 pub(crate) mod reworded;
 pub mod rng;

@@ -2,7 +2,6 @@
 //! names are kept, never a password.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use replab_model::cluster::nodes::setup::Peer;
 use replab_model::escape_control_chars;
@@ -53,79 +52,6 @@ impl Conninfo {
             database: value("dbname"),
         }
     }
-}
-
-/// What is shown instead of a password.
-pub const HIDDEN: &str = "(password)";
-
-/// A text that may quote SQL or connection strings, with the passwords of `password=`, `PASSWORD '…'` and URIs hidden.
-pub fn without_passwords(text: &str) -> String {
-    let lower = text.to_ascii_lowercase();
-    let mut shown = String::new();
-    let mut copied = 0;
-    for (at, _) in lower.match_indices(['p', ':']) {
-        if at >= copied
-            && let Some(secret) = password_range(&lower[at..])
-        {
-            shown.push_str(&text[copied..at + secret.start]);
-            shown.push_str(HIDDEN);
-            copied = at + secret.end;
-        }
-    }
-
-    shown + &text[copied..]
-}
-
-/// The bytes of the password in a lower-case text that starts with its keyword, or with the `://` of its URI.
-fn password_range(text: &str) -> Option<Range<usize>> {
-    if let Some(uri) = text.strip_prefix("://") {
-        let uri = uri.split([' ', '"', '\'']).next()?;
-        let (credentials, _) = uri.rsplit_once('@')?;
-        let (user, password) = credentials.split_once(':')?;
-        let start = "://".len() + user.len() + 1;
-        return Some(start..start + password.len());
-    }
-
-    let after_keyword = text.strip_prefix("password")?.trim_start();
-    let after_equals = after_keyword.strip_prefix('=').map(str::trim_start);
-    let rest = after_equals.unwrap_or(after_keyword);
-    let start = text.len() - rest.len();
-
-    if rest.starts_with('\'') {
-        let inside = quoted_range(rest);
-        Some(start + inside.start..start + inside.end)
-    } else if after_equals.is_some() {
-        Some(start..start + rest.find([' ', '"']).unwrap_or(rest.len()))
-    } else {
-        None
-    }
-}
-
-/// The bytes inside the quoted value that `text` starts with. If its end is uncertain, they reach to the end of `text`.
-fn quoted_range(text: &str) -> Range<usize> {
-    let count_quotes = |text: &str| text.len() - text.trim_start_matches('\'').len();
-
-    // Each SQL or configuration string around the value doubles its quotes, so one quote is 1, 2 or 4 characters wide.
-    // Quotes at the start of the value come in pairs.
-    let quote_width = 1 << count_quotes(text).trailing_zeros();
-
-    let mut position = quote_width;
-    while let Some(offset) = text[position..].find('\'') {
-        let quotes_start = position + offset;
-        // Whether a backslash escapes the quote depends on the strings around the value, which aren't known here.
-        if text[..quotes_start].ends_with('\\') {
-            break;
-        }
-
-        // A pair of quotes belongs to the value. An odd one closes it.
-        let length = count_quotes(&text[quotes_start..]);
-        let quotes = length / quote_width;
-        if quotes % 2 == 1 {
-            return quote_width..quotes_start + (quotes - 1) * quote_width;
-        }
-        position = quotes_start + length;
-    }
-    quote_width..text.len()
 }
 
 fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {

@@ -21,10 +21,13 @@ pub mod bounded;
 pub mod format_1;
 mod home;
 pub mod keyframes;
+mod password_mask;
+pub mod rewrite;
 pub mod shipped;
 
 pub use home::Home;
 pub use keyframes::{RecordingIndex, RecordingPlayer};
+pub use password_mask::PasswordMask;
 
 /// The version of the format. It is incremented when the file's structure changes.
 pub const FORMAT: u32 = 2;
@@ -53,6 +56,9 @@ pub struct Header {
     pub started: String,
     /// The seed of a chaos run.
     pub seed: Option<u64>,
+    /// In a hand-in, a random ID of the student's account on their computer. It tells namesakes apart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
 }
 
 /// Links a member to the previous one: the first line of every member but the first.

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use replab_model::vocabulary::text::{shell_quote_if_needed, toml_file_stem};
 
-use crate::{Consent, Diagnostics, Edition, LoadError, Scenario, Severity};
+use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
 
 mod attempt_rule;
 mod due_date;
@@ -24,12 +24,7 @@ pub const COURSE_FILE: &str = "course.toml";
 
 /// The course that ships with the program.
 pub static BUILT_IN: LazyLock<Course> = LazyLock::new(|| {
-    let (course, diagnostics) = file::parse(
-        "assets/course.toml",
-        include_str!("assets/course.toml"),
-        None,
-        Severity::Error,
-    );
+    let (course, diagnostics) = file::parse("assets/course.toml", include_str!("assets/course.toml"), None);
     course.unwrap_or_else(|| unreachable!("the tests read this file: {diagnostics}"))
 });
 
@@ -114,18 +109,17 @@ impl Course {
     /// Reads the course in a folder; `path` is the folder or its [`COURSE_FILE`]. The lessons must exist, but are not
     /// read.
     pub fn open(path: &Path) -> Result<Self, LoadError> {
-        // Earlier releases accepted any offset in a due date, and an upgrade must not lock students out of their course.
-        let (course, diagnostics) = Self::read(path, Severity::Warning)?;
+        let (course, diagnostics) = Self::read(path)?;
         Ok(course.ok_or(diagnostics)?)
     }
 
-    /// Like [`Self::open`], with the warnings. The course is None if its file has errors, which here include a due
-    /// date with an impossible offset.
+    /// Like [`Self::open`], with the diagnostics that its author gets. The course is None if it can't be opened.
     pub fn check(path: &Path) -> Result<(Option<Self>, Diagnostics), LoadError> {
-        Self::read(path, Severity::Error)
+        let (course, diagnostics) = Self::read(path)?;
+        Ok((course, diagnostics.for_author()))
     }
 
-    fn read(path: &Path, offset_severity: Severity) -> Result<(Option<Self>, Diagnostics), LoadError> {
+    fn read(path: &Path) -> Result<(Option<Self>, Diagnostics), LoadError> {
         let dir = if is_course_file(path) {
             path.parent().unwrap_or(path)
         } else {
@@ -169,7 +163,6 @@ impl Course {
             &file.display().to_string(),
             &crate::read(&file, "a course")?,
             Some(dir),
-            offset_severity,
         ))
     }
 

@@ -36,6 +36,9 @@ pub struct Diagnostic {
     /// What is wrong and what was expected.
     pub message: String,
     snippet: String,
+    /// Whether it is an error to the file's author. It is a warning otherwise, because earlier releases accepted the
+    /// file, and an upgrade must not lock students out of a stored course.
+    pub(super) is_error_for_author: bool,
 }
 
 impl Diagnostic {
@@ -60,7 +63,13 @@ impl Diagnostic {
             column,
             message: sanitize(message),
             snippet,
+            is_error_for_author: false,
         }
+    }
+
+    /// Whether the file can be played and graded despite it.
+    pub fn is_playable(&self) -> bool {
+        self.severity == Severity::Warning || self.is_error_for_author
     }
 }
 
@@ -121,6 +130,17 @@ pub struct Diagnostics {
 }
 
 impl Diagnostics {
+    /// As `check` and `student-copy` report them, which refuse some files that can still be played.
+    #[must_use]
+    pub fn for_author(mut self) -> Self {
+        for diagnostic in &mut self.shown {
+            if diagnostic.is_error_for_author {
+                diagnostic.severity = Severity::Error;
+            }
+        }
+        self
+    }
+
     /// Whether one of them is an error, so that the file can't be played.
     pub fn has_errors(&self) -> bool {
         self.shown

@@ -5,6 +5,7 @@ use replab_model::lessons::script::{HighlightTarget, QuizQuestion, ScreenPart, S
 
 use crate::markdown::{self, remove_common_indentation};
 use crate::steps::default_step_name;
+use crate::student_copy;
 use crate::table::TomlTable;
 use crate::tree::FileReader;
 
@@ -37,6 +38,9 @@ pub(super) fn read_variants<'t>(
     file: &TomlTable<'t>,
     steps: &[TomlTable<'_>],
 ) -> Vec<Variant<'t>> {
+    if let Some(span) = file.key_span(student_copy::variants::FIELD) {
+        reader.error(span, "the variants can't be decoded: ask for the file again");
+    }
     let Some(span) = file.key_span("variant") else {
         return Vec::new();
     };

@@ -199,6 +199,11 @@ pub static LESSON: TableSchema = TableSchema {
             "the original's fingerprint; `replab student-copy` sets it",
         ),
         optional_field(
+            "encoded_variants",
+            FieldKind::Text,
+            "the encoded variants in a student's copy of a drill; `replab student-copy` sets it",
+        ),
+        optional_field(
             "original_has_sql",
             FieldKind::Flag,
             "gives the learner the same privileges as the original; `replab student-copy` sets it",

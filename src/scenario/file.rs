@@ -25,9 +25,10 @@ pub(crate) fn parse_scenario(
     edition: Edition,
     consent: Consent,
 ) -> (Option<Scenario>, Diagnostics) {
-    let mut reader = FileReader::new(name, source);
-
     let is_trusted = is_trusted(source);
+    let source = &*student_copy::variants::decode(source);
+
+    let mut reader = FileReader::new(name, source);
     reader.allows_shell = is_trusted || consent == Consent::Given;
 
     let tree = reader.parse_and_check_toml(&fields::LESSON);

@@ -175,15 +175,19 @@ pub fn parse_with(name: &str, text: &str, edition: Edition, consent: Consent) ->
     lesson.ok_or(diagnostics)
 }
 
-/// All diagnostics for a lesson, in file order. [`parse`] rejects the errors; the rest are warnings.
+/// All diagnostics for a lesson, in file order, as its author gets them.
 pub fn check(name: &str, text: &str) -> Diagnostics {
-    file::parse_scenario(name, text, Edition::default(), Consent::Withheld).1
+    file::parse_scenario(name, text, Edition::default(), Consent::Withheld)
+        .1
+        .for_author()
 }
 
 /// Like [`check`], for a lesson that is found as by [`load`].
 pub fn load_and_check(name: &str, consent: Consent) -> Result<Diagnostics, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
-    Ok(file::parse_scenario(&name, &text, Edition::default(), consent).1)
+    Ok(file::parse_scenario(&name, &text, Edition::default(), consent)
+        .1
+        .for_author())
 }
 
 /// Why a lesson can't be loaded.

@@ -12,6 +12,7 @@ use crate::{Consent, Diagnostics, Edition, LoadError, find_lesson_name_and_text,
 
 pub(super) mod answers;
 mod hints;
+pub(super) mod variants;
 
 /// The field that marks a copy. It has the original's fingerprint.
 pub(super) const FIELD: &str = "student_copy";
@@ -53,6 +54,7 @@ impl StudentCopy {
                 answers::encode(step);
             }
         });
+        variants::encode(&mut copy);
 
         copy.insert(FIELD.to_owned(), Value::String(fingerprint.clone()));
         if lesson.has_own_sql {
@@ -95,7 +97,7 @@ pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
 
 /// The values of a lesson, under their standard names; empty if it isn't TOML.
 fn read_values(text: &str) -> Table {
-    FileReader::new("", text)
+    FileReader::new("", &variants::decode(text))
         .parse_and_check_toml(&LESSON)
         .map(|tree| to_table(&tree))
         .unwrap_or_default()

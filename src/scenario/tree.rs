@@ -120,6 +120,18 @@ impl<'a> FileReader<'a> {
         self.report(span, message.into(), Severity::Warning);
     }
 
+    /// Adds a warning that [`Diagnostics::for_author`] turns into an error. The first one is shown even beyond the limit.
+    pub(crate) fn error_for_author(&mut self, span: Span, message: String) {
+        let mut diagnostic = Diagnostic::new(Severity::Warning, self.name, self.text, span, &message);
+        diagnostic.is_error_for_author = true;
+
+        let shown = &mut self.diagnostics.shown;
+        let is_first = !shown.iter().any(|earlier| earlier.is_error_for_author);
+        if (is_first || shown.len() < SHOWN_MAX) && !shown.contains(&diagnostic) {
+            shown.push(diagnostic);
+        }
+    }
+
     /// Adds a diagnostic, unless it is there already.
     pub(crate) fn report(&mut self, span: Span, message: String, severity: Severity) {
         if severity == Severity::Error {

@@ -74,7 +74,10 @@ fn rows(buffer: &Buffer) -> Vec<String> {
 #[lab_test(ci)]
 fn animation_matches_last_screen_and_duration() {
     let dir = tempfile::tempdir().unwrap();
-    let recording = stdout_of_success(&replab(&["export", LESSON, "--cast", "-"], dir.path()));
+    let recording = stdout_of_success(&replab(
+        &["export", LESSON, "--cast", "-", "--cast-version", "3"],
+        dir.path(),
+    ));
     let mut lines = recording.lines();
     let head: serde_json::Value = serde_json::from_str(lines.next().unwrap()).unwrap();
     assert_eq!(

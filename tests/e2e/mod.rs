@@ -21,6 +21,7 @@ mod lesson_sql;
 mod masters;
 mod options_and_limits;
 mod own_course;
+mod passwords;
 mod patroni;
 mod phrases;
 pub mod pty;

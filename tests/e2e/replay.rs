@@ -1,6 +1,7 @@
 //! Recordings in the UI: a live lab rewound and resumed, and a recording shown where there is neither an engine nor
 //! PostgreSQL.
 
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
 use replab_model::Stamp;
@@ -323,13 +324,15 @@ fn replay_errors_are_reported() {
 }
 
 #[lab_test]
-fn record_replaces_a_file_only_once_the_lab_has_started() {
+fn record_backs_up_and_replaces_a_recording_only_once_the_lab_has_started() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
-    let earlier = include_bytes!("../released/02284adf/lesson-71/first-task.replab");
+    let earlier = include_bytes!("../recordings/format-2/by-hand.replab");
     let file = env.path().join("a.replab");
+    let backup = env.path().join("a.backup-1.replab");
     std::fs::write(&file, earlier).unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
     let lesson = "title = 'T'\nsummary = 'S'\ncluster.standbys = 0\nstep = [{ say = 'Hello.' }]";
     std::fs::write(env.path().join("l.toml"), lesson).unwrap();
     let play = |setting: &str| {
@@ -340,9 +343,13 @@ fn record_replaces_a_file_only_once_the_lab_has_started() {
     // Only the server knows that this value is invalid.
     let failed = play("timezone=Nowhere");
     assert_eq!(failed.status.code(), Some(4), "{failed:?}");
-    assert!(std::fs::read(&file).unwrap() == earlier);
+    assert!(std::fs::read(&file).unwrap() == earlier && !backup.exists());
 
     assert!(play("timezone=UTC").status.success());
     let (index, _) = replab_recording::RecordingIndex::load(&std::fs::read(&file).unwrap()).unwrap();
     assert_eq!((index.header.title.as_deref(), index.damage), (Some("T"), None));
+    assert!(std::fs::read(&backup).unwrap() == earlier);
+    for file in [file, backup] {
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 }

@@ -27,7 +27,7 @@ fn quiz(env: &TestEnv, name: &str) -> String {
 fn hand_in_of(env: &TestEnv, student: &str) -> Option<(String, ReplayedHandIn)> {
     fs::read_dir(env.path()).unwrap().find_map(|entry| {
         let path = entry.unwrap().path();
-        let played = replay_hand_in(&fs::read(&path).ok()?, &|| false)?.ok()?;
+        let played = replay_hand_in(&fs::read(&path).ok()?)?.ok()?;
         (played.hand_in.name == student).then(|| (path.display().to_string(), played))
     })
 }

@@ -275,3 +275,22 @@ fn a_course_that_extends_the_built_in_one_still_finds_the_lessons_that_it_does_n
         assert!(course.resolve("99").is_err() && course.find("07").is_none());
     }
 }
+
+#[test]
+fn a_due_date_that_may_be_a_range_of_times_is_ambiguous() {
+    for (time, is_clear) in [
+        (" 10:00-12:00", false),
+        (" 10:00 - 12:00", false),
+        (" 8:00-10", false),
+        (" 14:00-16:00", false),
+        (" 18:00-05:00", true),
+        (" 10:00+12:00", true),
+        (" 10:00 UTC-12", true),
+        ("T00:00-05:00", true),
+        (" 00:00:00-05:00", true),
+        (" 01:00 America/New_York", true),
+    ] {
+        let due: replab_scenario::course::DueDate = format!("2027-01-15{time}").parse().unwrap();
+        assert_eq!(due.validate().is_ok(), is_clear, "{time}");
+    }
+}

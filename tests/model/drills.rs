@@ -193,3 +193,30 @@ fn the_debrief_compares_the_learners_repair_with_the_shortest() {
     });
     insta::assert_snapshot!(pictures.join("\n"));
 }
+
+#[test]
+fn a_students_copy_has_no_readable_cause_or_repair() {
+    let drills = SHIPPED.iter().filter(|(_, text)| text.contains("[[variant]]"));
+    let mut searched = 0;
+    for (name, text) in drills {
+        let copy = StudentCopy::of_text(name, text, None).unwrap().text;
+        let lesson: toml::Table = text.parse().unwrap();
+        for variant in lesson["variant"].as_array().unwrap() {
+            for field in ["cause", "explanation", "evidence", "repair"] {
+                let first_line = variant[field].as_str().unwrap().trim().lines().next().unwrap();
+                assert!(!copy.contains(first_line), "{name}: {first_line}");
+                searched += 1;
+            }
+        }
+
+        let saved_on_windows = format!("\u{feff}{}", copy.replace('\n', "\r\n"));
+        let played = replab_scenario::parse(name, &saved_on_windows).unwrap().script;
+        assert_eq!(
+            played.drill,
+            script_for(text, played.drill.as_ref().unwrap().seed).drill
+        );
+        let damaged = copy.replace("encoded_variants = \"", "encoded_variants = \"!");
+        assert!(replab_scenario::parse(name, &damaged).is_err());
+    }
+    assert!(searched > 40);
+}

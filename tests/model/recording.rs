@@ -1,6 +1,7 @@
 //! Tests of writing, reading, corrupting and seeking recordings, without a server.
 
 mod as_scenario;
+mod passwords;
 
 use std::io::Write as _;
 use std::path::Path;

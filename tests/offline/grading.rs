@@ -10,6 +10,7 @@ mod random_terms;
 mod saved_tasks;
 mod students;
 mod term;
+mod withheld;
 
 use std::fs;
 use std::io::Write as _;
@@ -107,8 +108,9 @@ impl Desk {
         let messages = String::from_utf8_lossy(&output.stderr);
         let has_warning = messages
             .lines()
-            .any(|line| !line.contains(MERGED) && !line.contains("--scale-editions"));
-        assert!(output.status.success() && !has_warning, "{output:?}");
+            .any(|line| !line.contains(MERGED) && !line.contains(NO_GRADE));
+        let code = i32::from(messages.contains(NO_GRADE));
+        assert!(output.status.code() == Some(code) && !has_warning, "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -134,6 +136,8 @@ impl Desk {
 
 /// The note about files that share a column.
 const MERGED: &str = "graded as one lesson";
+/// How the lines begin that explain exit code 1.
+const NO_GRADE: &str = "no grade ";
 const HW: &str = " --lesson hw.toml";
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 const ONE_LESSON_COURSE: &str = "title = 'C'\npart = [{ title = 'P', lessons = 'hw.toml' }]";
@@ -204,7 +208,12 @@ fn the_attempt_that_counts_follows_the_rule() {
         ("w", damaged[..damaged.len() - 1].to_vec()),
     ]);
 
-    for (option, points) in [("", 0), (" --attempt first", 3), (" --attempt best", 5)] {
+    for (option, points) in [
+        ("", 5),
+        (" --attempt last", 0),
+        (" --attempt first", 3),
+        (" --attempt best", 5),
+    ] {
         let expected = json!([["A", points, ["several_attempts", "damaged_file"]]]);
         assert_eq!(desk.results(&format!("{HW}{option}")), expected, "{option}");
     }
@@ -220,7 +229,7 @@ fn seats_count_by_their_folder_and_by_their_highest_attempt() {
         ("ben.replab-seat/own", played("ben", 4, 1)),
     ]);
 
-    let grades = desk.grades(&format!("{HW} --attempt highest"));
+    let grades = desk.grades(HW);
     let students = grades["students"].as_array().unwrap().iter();
     let points: Value = students
         .map(|row| json!([row["platform_name"], row["points"]]))
@@ -382,18 +391,11 @@ fn damage_is_always_noticed_and_never_adds_points() {
             _ => bytes.insert(at, b'\r'),
         }
 
-        if let Some(Ok(replayed)) = replay_hand_in(&bytes, &|| false) {
+        if let Some(Ok(replayed)) = replay_hand_in(&bytes) {
             let learner = replab_report::learner::LearnerReport::from_script(&replayed.script, replayed.now);
             assert!(replayed.damage.is_some() && learner.points <= 3, "at {at}");
         }
     }
-
-    assert!(
-        replay_hand_in(&intact, &|| true)
-            .unwrap()
-            .unwrap_err()
-            .contains("too long")
-    );
 }
 
 #[test]
@@ -401,14 +403,12 @@ fn decompression_bombs_are_refused() {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(&vec![b'\n'; 9 << 20]).unwrap();
     let bomb = encoder.finish().unwrap();
-    assert!(replay_hand_in(&bomb, &|| false).is_none());
+    assert!(replay_hand_in(&bomb).is_none());
     let header = encode_header(&Header {
         replab_recording: FORMAT,
         ..Header::default()
     });
-    let why = replay_hand_in(&[header, bomb].concat(), &|| false)
-        .unwrap()
-        .unwrap_err();
+    let why = replay_hand_in(&[header, bomb].concat()).unwrap().unwrap_err();
     assert!(why.contains("exceeds the size limit"), "{why}");
 }
 

@@ -8,6 +8,7 @@ mod support;
 
 mod glance;
 mod grading;
+mod old_passwords;
 mod output_files;
 mod page;
 mod portability;

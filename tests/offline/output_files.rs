@@ -10,7 +10,7 @@ use clap::Parser as _;
 use flate2::read::MultiGzDecoder;
 use replab::cli::Cli;
 use replab::cli::output_file::{self, FileKind};
-use replab_recording::{FORMAT, Header, encode_header};
+use replab_recording::{FORMAT, Header, RecordingIndex, encode_header};
 use zip::write::{SimpleFileOptions, ZipWriter};
 
 const HAND_IN: &[u8] = include_bytes!("../released/901b8b00/homework/in/part-1.replab");
@@ -67,7 +67,6 @@ impl Folder {
 #[test]
 fn every_command_refuses_to_replace_another_kind_of_file() {
     let recording: &[&[u8]] = &[HAND_IN];
-    let lesson: &[&[u8]] = &[LESSON.as_bytes()];
     let both: &[&[u8]] = &[HAND_IN, LESSON.as_bytes()];
 
     for (command, file, protected) in [
@@ -80,7 +79,8 @@ fn every_command_refuses_to_replace_another_kind_of_file() {
         ("chaos --report b.json", "b.json", both),
         ("chaos --write b.toml", "b.toml", recording),
         ("chaos --seed 1", "chaos-1.toml", recording),
-        ("up --record b.toml", "b.toml", lesson),
+        ("up --record b.replab", "b.replab", both),
+        ("play hw.toml --headless --record b", "b", both),
         ("export a.replab --cast b.cast", "b.cast", both),
         ("export a.replab --cast new.cast --page b.html", "b.html", both),
         ("export a.replab --svg 1s -o b.svg", "b.svg", both),
@@ -88,7 +88,7 @@ fn every_command_refuses_to_replace_another_kind_of_file() {
         ("export a.replab --scenario b.toml", "b.toml", recording),
         ("course . hw.toml", "index.html", both),
         ("course . hw.toml", "hw.html", both),
-        ("course . hw.toml", "hw.replab", lesson),
+        ("course . hw.toml", "hw.replab", both),
         ("student-copy hw.toml b.toml", "b.toml", both),
         ("new b.toml", "b.toml", both),
         ("eject b.toml", "b.toml", both),
@@ -167,8 +167,81 @@ fn a_command_may_replace_its_earlier_output() {
         assert_eq!(folder.run(command), first, "{command}");
     }
 
-    let recording = folder.path("a.replab");
+    let recording = folder.path("by-hand.replab");
     Cli::try_parse_from(["replab", "up", "--record", recording.to_str().unwrap()]).unwrap();
+}
+
+#[test]
+fn an_extension_never_names_another_format() {
+    let folder = Folder::new();
+    for command in [
+        "export 07 --svg 1s -o slide.png",
+        "export 07 --svg 1s --moving -o slide.GIF",
+        "export 07 --svg 1s -o fine.svg --cast talk.mp4",
+        "export 07 --page talk.pdf",
+        "export 07 --scenario talk.json",
+        "grade a.replab --gradebook book.xlsx",
+        "student-copy hw.toml copy.pdf",
+        "play hw.toml --name Ada --hand-in ada.zip",
+        "up --record talk.cast",
+        "chaos --write failure.json",
+    ] {
+        let output = folder.run(command);
+        let file = command.rsplit(' ').next().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{command}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(file), "{output:?}");
+        assert_eq!(fs::read_dir(folder.0.path()).unwrap().count(), 2, "{command}");
+    }
+
+    for name in ["slide.SVG", "slide", "slide.v2"] {
+        assert!(folder.run(&format!("export 07 --svg 1s -o {name}")).status.success());
+        assert!(fs::read_to_string(folder.path(name)).unwrap().contains("<svg"));
+    }
+}
+
+#[test]
+fn the_default_asciicast_is_the_version_that_every_asciinema_plays() {
+    let output = Folder::new().run("export a.replab --size 50x12 --cast -");
+    let header = output.stdout.split(|byte| *byte == b'\n').next().unwrap();
+    assert_eq!(
+        serde_json::from_slice::<serde_json::Value>(header).unwrap()["version"],
+        2
+    );
+}
+
+#[test]
+fn an_ejected_cluster_has_the_version_of_its_image() {
+    let folder = Folder::new();
+    assert!(folder.run("eject by-image --image postgres:17").status.success());
+    assert!(folder.run("eject by-version --postgres 17").status.success());
+    let compose = |name: &str| {
+        let text = fs::read_to_string(folder.path(name).join("compose.yaml")).unwrap();
+        text.replace(name, "")
+    };
+    assert_eq!(compose("by-image"), compose("by-version"));
+    assert_eq!(
+        folder.run("eject both --image postgres:17 --postgres 18").status.code(),
+        Some(2)
+    );
+}
+
+#[test]
+fn a_published_course_has_no_presenters_notes() {
+    let folder = Folder::new();
+    let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
+    let notes_in = |path: PathBuf| -> Vec<String> {
+        let (index, lab) = RecordingIndex::load(&fs::read(path).unwrap()).unwrap();
+        assert_eq!(index.damage, None);
+        let steps = lab.shared.script.unwrap().steps;
+        steps.into_iter().filter_map(|step| step.note).collect()
+    };
+
+    let output = folder.run(&format!("course site 08 --from {recordings}"));
+    assert!(output.status.success(), "{output:?}");
+    let notes = notes_in(Path::new(recordings).join("08-sync-blocks.replab"));
+    assert!(!notes.is_empty() && notes_in(folder.path("site/08-sync-blocks.replab")).is_empty());
+    let page = fs::read_to_string(folder.path("site/08-sync-blocks.html")).unwrap();
+    assert!(notes.iter().all(|note| !page.contains(note)));
 }
 
 #[test]

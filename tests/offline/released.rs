@@ -386,6 +386,8 @@ fn assert_same_values(released_file: &str, today: &Value) {
     let released: Value = serde_json::from_slice(&fs::read(released_file).unwrap()).unwrap();
     let mut expected = BTreeMap::new();
     values(&released, "", &mut expected);
+    // The default rule was `last` until 0.5.0.
+    expected.retain(|path, value| path != "/attempt" || value != "last");
     let changed = expected
         .iter()
         .filter(|(path, value)| today.pointer(path) != Some(value));

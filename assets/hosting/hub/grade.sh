@@ -17,4 +17,4 @@ if [ -e /teacher/extensions.toml ]; then
 fi
 case " $* " in *" --gradebook"*) ;; *) set -- --gradebook /grades/gradebook.csv "$@" ;; esac
 
-exec replab grade /hand-ins --default-attempt highest --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"
+exec replab grade /hand-ins --exclude "${TEACHERS-}" --report /grades/grades.csv --report /grades/grades.html "$@"

@@ -71,22 +71,19 @@ def seat_options() -> str:
 
 
 def validate_course(folder: Path, options: list[str]) -> None:
-    """Raises SettingError, except for a mistake in course.toml that the seats tolerate, which gets a warning."""
-    problem = "The course is not valid"
+    """Raises SettingError, except for the errors that the seats tolerate, which get a warning."""
     try:
-        run_replab([*options, "check", str(folder)], problem)
+        run_replab([*options, "check", str(folder)], "The course is not valid")
     except SettingError as error:
-        if files_with_errors(folder, options) != {folder / "course.toml"}:
+        if not has_only_playable_errors(folder, options):
             raise
-        # This opens the course as a seat does.
-        run_replab([*options, "--course", str(folder), "list", "--progress"], problem)
         warn(str(error))
 
 
-def files_with_errors(course: Path, options: list[str]) -> set[Path]:
+def has_only_playable_errors(course: Path, options: list[str]) -> bool:
     result = subprocess.run(["replab", *options, "check", "--json", str(course)], capture_output=True, check=False)
     diagnostics = json.loads(result.stdout or "[]")
-    return {Path(row["file"]) for row in diagnostics if row["severity"] == "error"}
+    return bool(diagnostics) and all(row["playable"] for row in diagnostics)
 
 
 def run_replab(args: list[str], problem: str) -> None:

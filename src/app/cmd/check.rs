@@ -21,7 +21,7 @@ pub(crate) fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
         if is_extensions_file(Path::new(name)) {
             let course = common.open_course()?;
             let checked = read_extensions(Path::new(name), course.dir.is_some().then_some(&course));
-            results.push((name.clone(), checked.map(|(_, warnings)| warnings)));
+            results.push((name.clone(), checked.map(|(_, warnings)| warnings.for_author())));
         } else {
             results.extend(check_lesson_or_course(name, common.consent()));
         }
@@ -36,7 +36,14 @@ pub(crate) fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
                 code = code.max(exit::USAGE);
                 let message = why.to_string();
                 print_message(&message)?;
-                rows.push(json!({"file": file, "line": null, "column": null, "severity": "error", "message": message}));
+                rows.push(json!({
+                    "file": file,
+                    "line": null,
+                    "column": null,
+                    "severity": "error",
+                    "message": message,
+                    "playable": false,
+                }));
                 continue;
             }
         };
@@ -52,6 +59,7 @@ pub(crate) fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
                     "column": diagnostic.column,
                     "severity": diagnostic.severity.word(),
                     "message": diagnostic.message,
+                    "playable": diagnostic.is_playable(),
                 }));
             } else if diagnostic.severity == Severity::Error || !common.quiet {
                 print_message(&format!("{diagnostic}\n"))?;
@@ -88,8 +96,7 @@ fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<D
     };
 
     let mut results = vec![(file.display().to_string(), Ok(diagnostics))];
-    // A course can still be played despite some errors in its file, and then its lessons must be checked too.
-    if let Some(course) = course.or_else(|| Course::open(path).ok()) {
+    if let Some(course) = course {
         results.extend(course.lessons.iter().map(|lesson| check_lesson(&lesson.source)));
     }
     results

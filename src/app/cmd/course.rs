@@ -5,7 +5,8 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 use index::{IndexEntry, relative_url};
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Script, Step};
+use replab_recording::rewrite;
 use replab_report::markup::text_direction;
 use replab_scenario::Scenario;
 use replab_scenario::course::Course;
@@ -45,26 +46,28 @@ pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], 
     let mut worst = exit::OK;
 
     for (name, lesson) in names.iter().zip(lessons) {
-        let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
-        let code = if from.is_some() {
-            exit::OK
-        } else {
-            record_lesson_if_outdated(common, name, &recording).await?
+        let (code, recorded) = match from {
+            Some(from) => (exit::OK, read_recording(from, &lesson.script)),
+            None => record_lesson_if_outdated(common, name, read_recording(dir, &lesson.script)).await?,
         };
+        if code >= exit::HUNG_UP {
+            return Ok(code);
+        }
 
-        match replay::from_file(&recording, true) {
-            _ if code >= exit::HUNG_UP => return Ok(code),
-            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(finished_without_failures) => {
-                copy_recording(dir, &lesson.script, &recorded)?;
-                written.push(lesson);
-            }
-            _ => {
-                print::print_message(&format!(
-                    "no page for {name}: {} is not a successful run of that lesson",
-                    recording.display()
-                ))?;
-                worst = worst.max(code).max(exit::FAILED);
-            }
+        let is_success = |recorded: &Recording| recorded.end.shared.lesson().is_some_and(finished_without_failures);
+        if let Some(recorded) = recorded.filter(|recorded| code == exit::OK && is_success(recorded)) {
+            publish_recording(dir, &lesson.script, &recorded)?;
+            written.push(lesson);
+        } else {
+            let why = match from {
+                Some(from) => format!(
+                    "{} is not a successful run of that lesson",
+                    from.join(recording_file_name(&lesson.script)).display()
+                ),
+                None => "it has failed; `replab play` with --headless shows where".to_owned(),
+            };
+            print::print_message(&format!("no page for {name}: {why}"))?;
+            worst = worst.max(code).max(exit::FAILED);
         }
     }
 
@@ -113,31 +116,47 @@ fn check_outputs(dir: &Path, lessons: &[Scenario]) -> Result<()> {
     Ok(())
 }
 
-/// Plays a lesson, unless the file already holds a successful run of the current steps.
-async fn record_lesson_if_outdated(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
+fn read_recording(dir: &Path, script: &Script) -> Option<Recording> {
+    replay::from_file(&dir.join(recording_file_name(script)), true).ok()
+}
+
+/// Plays a lesson, unless the `published` recording is a successful run of the current steps. Returns the exit code and
+/// the recording. The lab records outside the course's folder, because its own file has the presenter's notes.
+async fn record_lesson_if_outdated(
+    common: &GlobalOptions,
+    name: &str,
+    published: Option<Recording>,
+) -> Result<(u8, Option<Recording>)> {
     let spec = LabSpec::lesson_edition(common, name, replab_scenario::Edition::default())?;
     let is_up_to_date = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
-        finished_without_failures(played) && editions.any(|current| current.steps == played.steps)
+        let has_same_steps = |current: &Script| steps_without_notes(current).eq(steps_without_notes(played));
+        finished_without_failures(played) && editions.any(has_same_steps)
     };
-    if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_up_to_date)) {
-        return Ok(exit::OK);
+    let played = published.as_ref().and_then(|recorded| recorded.end.shared.lesson());
+    if played.is_some_and(is_up_to_date) {
+        return Ok((exit::OK, published));
     }
 
+    let file = tempfile::NamedTempFile::new().wrap_err("can't create a temporary file")?;
     let common = GlobalOptions {
-        record: Some(file.to_owned()),
+        record: Some(file.path().to_owned()),
         quiet: true,
         ..common.clone()
     };
 
     match open_and_run_lab(&common, spec, &RunMode::silent()).await {
-        Ok((code, _)) => Ok(code),
+        Ok((code, _)) => Ok((code, replay::from_file(file.path(), true).ok())),
         // This lesson may have requirements that the others don't.
         Err(why) => {
             print::print_message(&format!("{why:#}"))?;
-            Ok(exit::ENGINE)
+            Ok((exit::ENGINE, None))
         }
     }
+}
+
+fn steps_without_notes(script: &Script) -> impl Iterator<Item = Step> {
+    script.steps.iter().cloned().map(|step| Step { note: None, ..step })
 }
 
 fn finished_without_failures(played: &Script) -> bool {
@@ -153,11 +172,11 @@ fn recording_file_name(script: &Script) -> String {
     format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
 
-/// Writes the recording again: a lab's own is readable only by its owner, and this copy must be as readable as the
-/// page.
-fn copy_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
+/// Writes the recording for students, as readable as the page.
+fn publish_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
-    let copied = files::write_atomically(&recording, &recorded.bytes);
+    let bytes = rewrite::without_notes(&recorded.bytes[..recorded.index.valid_len]);
+    let copied = files::write_atomically(&recording, &bytes);
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
 }
 

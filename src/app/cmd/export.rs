@@ -2,7 +2,6 @@
 //! commands.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
@@ -17,11 +16,12 @@ use replab_ui::view::Medium;
 use serde_json::json;
 
 use crate::app::cmd::replay::{self, Recording};
+use crate::app::files;
 use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
-use crate::app::{files, paths};
 use crate::cli::output_file::{self, FileKind};
+use crate::cli::output_format::OutputFormat;
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 
 const FRAME_MS: u64 = 100;
@@ -103,16 +103,18 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
 }
 
 fn check_named_outputs(args: &ExportArgs) -> Result<(), UsageError> {
-    for (path, kind) in [
-        (args.cast.clone().flatten(), FileKind::Other),
-        (args.out.clone(), FileKind::Other),
-        (args.page.clone().flatten(), FileKind::Other),
-        (args.scenario.clone().flatten(), FileKind::Lesson),
+    for (path, kind, format) in [
+        (args.cast.clone().flatten(), FileKind::Other, OutputFormat::CAST),
+        (args.out.clone(), FileKind::Other, OutputFormat::SVG),
+        (args.page.clone().flatten(), FileKind::Other, OutputFormat::HTML),
+        (args.scenario.clone().flatten(), FileKind::Lesson, OutputFormat::TOML),
     ] {
         if let Some(path) = path
             && path.as_os_str() != STANDARD_OUTPUT
         {
             output_file::check(&path, kind)?;
+            let validated = format.validate(&path);
+            validated.map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
         }
     }
     Ok(())
@@ -153,33 +155,10 @@ fn back_up_scenario(path: &Path, new_text: &str) -> Result<()> {
         return Ok(());
     }
 
-    // A symbolic link stays, and will point to the new scenario.
-    let file = if path.is_symlink() {
-        path.canonicalize()?
-    } else {
-        path.to_owned()
-    };
     let name = path.display();
-    let message = match files::move_to_backup(&file, "backup") {
-        Ok(backup) => format!("the previous {name} was renamed to {}", backup.display()),
-        // The file itself may still be writable.
-        Err(why) if why.kind() == ErrorKind::PermissionDenied => {
-            let backup = copy_to_state_directory(&file).wrap_err_with(|| format!("can't make a backup of {name}"))?;
-            format!("the previous {name} was copied to {}", backup.display())
-        }
-        Err(why) => return Err(why).wrap_err_with(|| format!("can't make a backup of {name}")),
-    };
-    print_message(&message)?;
+    let backup = files::copy_to_backup(path).wrap_err_with(|| format!("can't make a backup of {name}"))?;
+    print_message(&format!("the previous {name} was copied to {}", backup.display()))?;
     Ok(())
-}
-
-/// Returns the path of the copy.
-fn copy_to_state_directory(file: &Path) -> Result<PathBuf> {
-    let folder = paths::xdg_base_dirs()?.state.join("backups");
-    fs::create_dir_all(&folder)?;
-    let copy = folder.join(file.file_name().unwrap_or_default());
-    fs::write(&copy, fs::read(file)?)?;
-    Ok(files::move_to_backup(&copy, "backup")?)
 }
 
 /// Writes a file, and prints its name. The path `-` means standard output.

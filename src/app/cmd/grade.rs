@@ -3,12 +3,16 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
-use replab_homework::render::{render_csv, render_gradebook, render_html, render_text};
-use replab_homework::{GradedFile, Grades, GradingRules, Lessons, MAX_FILE_BYTES, SkippedFile, replay_hand_in};
+use replab_homework::render::{render_csv, render_gradebook, render_html, render_text, withheld_grades};
+use replab_homework::{
+    GradedFile, Grades, GradingRules, Lessons, MAX_FILE_BYTES, SkippedFile, UnclearExtension, login_of_seat,
+    replay_hand_in,
+};
+use replab_model::escape_control_chars;
+use replab_recording::read_header;
 use replab_scenario::Diagnostics;
 use replab_scenario::course::{Course, Extension, read_extensions};
 
@@ -24,10 +28,8 @@ pub(in crate::app) use own_points::own_points;
 
 /// Each thread has one file in memory.
 const MAX_THREADS: usize = 4;
-/// A hand-in of an hour takes a few seconds. This ends the replay of a file whose messages are slow by design.
-const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Grades the hand-ins. Flags and skipped files don't change the exit code.
+/// Grades the hand-ins. The exit code is 1 if a grade is withheld, or if work could not be attributed.
 pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let course = common.open_course()?;
     let (extensions, extension_warnings) = match &args.extensions {
@@ -42,7 +44,7 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let mut files = Vec::new();
     for result in grade_files(&found.files, &lessons) {
         match result {
-            Ok(file) => files.push(file),
+            Ok(file) => files.extend(file),
             Err(file) => skipped.push(file),
         }
     }
@@ -50,10 +52,11 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
     let has_hand_ins = !files.is_empty();
     let rules = GradingRules {
-        attempt: args.attempt.or(course.attempt).unwrap_or(args.default_attempt),
+        attempt: args.attempt.or(course.attempt).unwrap_or_default(),
         scales_editions: args.scale_editions,
         extensions,
         enrolled: found.seats.into_iter().collect(),
+        now: jiff::Timestamp::now(),
     };
     let grades = Grades::new(&lessons, files, skipped, &rules);
 
@@ -66,14 +69,11 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     for note in lessons.describe_merged_files(&grades) {
         print_message(&note)?;
     }
-    if let Some(note) = grades.describe_unscaled_editions() {
-        print_message(&note)?;
-    }
-    warn_of_impossible_offsets(&course)?;
+    warn_of_ambiguous_due_dates(&course)?;
     for warning in &extension_warnings.shown {
         print_message(&format!("{warning}\n"))?;
     }
-    warn_of_unclear_names(&rules.extensions, &grades)?;
+    warn_of_repeated_extensions(&rules.extensions, &grades)?;
 
     if !has_hand_ins {
         bail!(UsageError(
@@ -85,7 +85,7 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         let text = match format {
             GradesFormat::Csv => render_csv(&grades, if args.semicolons { ';' } else { ',' }),
             GradesFormat::Json => serde_json::to_string_pretty(&grades)? + "\n",
-            GradesFormat::Gradebook => render_gradebook(&grades, jiff::Timestamp::now()),
+            GradesFormat::Gradebook => render_gradebook(&grades, rules.now),
             GradesFormat::Html => render_html(&grades),
         };
         output_file::write(path, FileKind::Other, &text).wrap_err_with(|| format!("can't write {}", path.display()))
@@ -99,26 +99,41 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
             first_error.get_or_insert(error);
         }
     }
+
+    print_gaps(&grades)?;
     match first_error {
         Some(error) => Err(error),
+        None if grades.is_incomplete() => Ok(exit::FAILED),
         None => Ok(exit::OK),
     }
 }
 
-fn warn_of_unclear_names(extensions: &[Extension], grades: &Grades) -> Result<()> {
+/// Says on standard error what the grades lack, so that `--quiet` and `--json` don't hide it.
+fn print_gaps(grades: &Grades) -> Result<()> {
+    let mut lines: Vec<String> = grades
+        .unclear_extensions
+        .iter()
+        .map(UnclearExtension::describe)
+        .collect();
+    for [student, lessons, why] in withheld_grades(grades) {
+        lines.push(format!("no grade for {student} in {lessons}: {why}"));
+    }
+    for (file, why) in grades.unattributed_work() {
+        lines.push(format!("no grade includes {file}: {why}"));
+    }
+
+    for line in lines {
+        print_message(&escape_control_chars(&line))?;
+    }
+    Ok(())
+}
+
+fn warn_of_repeated_extensions(extensions: &[Extension], grades: &Grades) -> Result<()> {
     for (position, extension) in extensions.iter().enumerate() {
         let name = &extension.student;
         let part = &extension.part;
-        let students: Vec<_> = grades
-            .students
-            .iter()
-            .filter(|student| student.is_called(name))
-            .collect();
-        let [student] = students[..] else {
-            print_message(&format!(
-                "the extension for \"{name}\" applies to {} students: use the login, name or ID that the table shows",
-                students.len()
-            ))?;
+        let students = grades.students.iter().filter(|student| student.is_called(name));
+        let [student] = students.collect::<Vec<_>>()[..] else {
             continue;
         };
 
@@ -134,10 +149,10 @@ fn warn_of_unclear_names(extensions: &[Extension], grades: &Grades) -> Result<()
     Ok(())
 }
 
-fn warn_of_impossible_offsets(course: &Course) -> Result<()> {
+fn warn_of_ambiguous_due_dates(course: &Course) -> Result<()> {
     for part in course.lessons.chunk_by(|a, b| a.part == b.part) {
         if let Some(due) = &part[0].due
-            && let Err(why) = due.validate_offset()
+            && let Err(why) = due.validate()
         {
             print_message(&format!("\"{}\" was graded as due on {due}, but {why}", part[0].part))?;
         }
@@ -145,7 +160,7 @@ fn warn_of_impossible_offsets(course: &Course) -> Result<()> {
     Ok(())
 }
 
-fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
+fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<Option<GradedFile>, SkippedFile>> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut results = Vec::new();
@@ -168,26 +183,31 @@ fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile,
 }
 
 /// Forged messages may contradict what the model relies on.
-fn grade_file_catching_panics(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
+fn grade_file_catching_panics(file: &FoundFile, lessons: &Lessons) -> Result<Option<GradedFile>, SkippedFile> {
     let result = catch_unwind(AssertUnwindSafe(|| grade_file(file, lessons)));
     result.unwrap_or_else(|_| Err(skip(&file.path, true, "damaged: its messages can't be replayed")))
 }
 
-/// Hand-ins are recognised by their content, because course platforms rename files.
-fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
+/// Hand-ins are recognised by their content, because course platforms rename files. None if the file has no work in it.
+fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<Option<GradedFile>, SkippedFile> {
     let path = &file.path;
     let bytes = file
         .read_start_or_recording()
         .map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
 
-    let started = Instant::now();
-    let replayed = replay_hand_in(&bytes, &|| started.elapsed() > REPLAY_TIMEOUT);
-    let mut played = replayed
+    // A seat creates its hand-in before the lab starts, and writes the first messages a moment later.
+    let has_only_header = bytes.is_empty() || read_header(&bytes).is_ok_and(|(_, length)| length == bytes.len());
+    if has_only_header && login_of_seat(&path.to_string_lossy()).is_some() {
+        return Ok(None);
+    }
+
+    let mut played = replay_hand_in(&bytes)
         .ok_or_else(|| file.describe_other_file(&bytes))?
         .map_err(|why| skip(path, true, why))?;
     if bytes.len() as u64 == MAX_FILE_BYTES {
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
+        played.is_unclosed = false;
     }
 
-    Ok(GradedFile::new(path.display().to_string(), &played, lessons))
+    Ok(Some(GradedFile::new(path.display().to_string(), &played, lessons)))
 }

@@ -11,12 +11,11 @@ use replab_model::lessons::script::HandIn;
 use replab_model::vocabulary::text::count_with_noun;
 use replab_report::learner::LearnerReport;
 use replab_scenario::course::{AttemptRule, Course};
-use replab_scenario::{Consent, Edition, StudentCopy};
+use replab_scenario::{Consent, Diagnostics, Edition, LoadError, StudentCopy};
 
 use crate::app::headless::RunMode;
 use crate::app::lab_spec::LabSpec;
 use crate::app::print::{print, print_message};
-use crate::app::share::seat;
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
 
@@ -25,19 +24,9 @@ mod hand_in_file;
 
 pub(in crate::app) use automatic::{AutomaticHandIns, OpenHandIn};
 
-/// The rule by which this student's hand-ins are graded, unless the teacher passes `--attempt`.
-pub(in crate::app) fn attempt_rule(course: &Course) -> AttemptRule {
-    match course.attempt {
-        Some(rule) => rule,
-        // assets/hosting/hub/grade.sh has the same default.
-        None if seat::login().is_some() => AttemptRule::Highest,
-        None => AttemptRule::default(),
-    }
-}
-
-/// That rule, for the dialogs of a lesson that is handed in.
+/// The course's rule for attempts, for the dialogs of a lesson that is handed in.
 pub(in crate::app) fn describe_attempt_rule(course: &Course) -> String {
-    let rule = attempt_rule(course);
+    let rule = course.attempt.unwrap_or_default();
     let mut text = rule.describe().to_owned();
     if !matches!(rule, AttemptRule::Highest | AttemptRule::FirstAnswer) {
         text += " After a crash, resume the attempt so that it counts.";
@@ -53,6 +42,7 @@ pub(crate) fn write_student_copy(
     common: &GlobalOptions,
     StudentCopyArgs { lesson, out, hints }: &StudentCopyArgs,
 ) -> Result<u8> {
+    refuse_what_check_refuses(common, lesson)?;
     let copy = StudentCopy::load(lesson, *hints)?;
     let name = out.display().to_string();
     if let Err(diagnostics) = replab_scenario::parse_with(&name, &copy.text, Edition::default(), Consent::Given) {
@@ -87,11 +77,28 @@ pub(crate) fn write_student_copy(
 
         print(&format!(
             "Wrote {name} (fingerprint {fingerprint}), without solutions, notes or comments.\n{left_out}The copy \
-             includes the goals and the steps that prepare each task. The right answers are encoded, not \
-             encrypted.\nStudents run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
+             includes the goals and the steps that prepare each task. The right answers and a drill's variants are \
+             encoded, not encrypted.\nStudents run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
         ))?;
     }
     Ok(exit::OK)
+}
+
+/// A lesson or its course may still be playable with an error that would make its grades wrong. Without `--course`, the
+/// course is the one in the lesson's folder.
+fn refuse_what_check_refuses(common: &GlobalOptions, lesson: &str) -> Result<(), LoadError> {
+    let mut all = vec![replab_scenario::load_and_check(lesson, Consent::Given)?];
+    let own_folder = Path::new(lesson).parent().filter(|_| Path::new(lesson).is_file());
+    if let Some(folder) = common.course.as_deref().or(own_folder)
+        && let Ok((Some(_), diagnostics)) = Course::check(folder)
+    {
+        all.push(diagnostics);
+    }
+
+    match all.into_iter().find(Diagnostics::has_errors) {
+        Some(diagnostics) => Err(diagnostics.into()),
+        None => Ok(()),
+    }
 }
 
 fn is_student_copy(path: &Path) -> bool {
@@ -177,7 +184,7 @@ fn start_hand_in(spec: &mut LabSpec, lesson: &str, student: &str, out: &Path) ->
 fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
     let mut name = file.path.display().to_string();
     let bytes = file.read().wrap_err_with(|| format!("can't read the hand-in {name}"))?;
-    let played = match replay_hand_in(&bytes, &|| false) {
+    let played = match replay_hand_in(&bytes) {
         Some(Ok(played)) if played.hand_in.name != normalize_name(student) => {
             bail!(
                 "your work is lost: {name} was overwritten with {}'s hand-in",

@@ -28,11 +28,14 @@ pub(crate) fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    let (text, next) = if is_course_file(file) {
+    let (template, next) = if is_course_file(file) {
         (course_text(dir)?, format!("replab --course {}", as_shell_argument(dir)))
     } else {
         (LESSON.to_owned(), format!("replab play {}", as_shell_argument(file)))
     };
+
+    // Progress and grades are kept by title, so two new files must not share one.
+    let text = template.replacen("{number}", &fastrand::u32(100_000..1_000_000).to_string(), 1);
 
     fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder for {name}: {why}")))?;
     write_new_file(file, &text).map_err(|why| match why.kind() {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use replab_model::Lab;
 use replab_recording::shipped::{self, SHIPPED};
-use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1};
+use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1, rewrite};
 use replab_report::Report;
 use replab_runtime::owner;
 use replab_ui::start_menu::MenuTarget;
@@ -21,7 +21,7 @@ pub(crate) struct Recording {
     pub name: String,
     /// The path that the user gave; None for a shipped recording and one found in the state directory.
     pub path: Option<PathBuf>,
-    /// Its bytes in the current format, migrated if necessary.
+    /// Its bytes in the current format, and without passwords.
     pub bytes: Vec<u8>,
     /// The index of its chunks.
     pub index: RecordingIndex,
@@ -147,7 +147,7 @@ pub(in crate::app) fn from_file(path: &Path, is_named_by_user: bool) -> Result<R
 }
 
 fn load_recording(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
-    let bytes = format_1::migrate(bytes);
+    let bytes = rewrite::without_passwords(&format_1::migrate(bytes));
     let (index, end) = RecordingIndex::load(&bytes).map_err(|error| UsageError(format!("{name}: {error}")))?;
     Ok(Recording {
         name: name.to_owned(),

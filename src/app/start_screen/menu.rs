@@ -9,7 +9,7 @@ use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 use super::lessons::CourseStatus;
 use super::{points, recordings};
 use crate::app::cmd::doctor;
-use crate::app::cmd::homework::{AutomaticHandIns, attempt_rule};
+use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::progress;
 use crate::app::sandboxes;
 use crate::app::setup::tools::ToolGaps;
@@ -52,7 +52,10 @@ pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>
             Tone::Plain,
             format!("Every lesson you play is handed in to your teacher as {student}."),
         ));
-        notes.push((Tone::Plain, format!("{total} {}", attempt_rule(&course).describe())));
+        notes.push((
+            Tone::Plain,
+            format!("{total} {}", course.attempt.unwrap_or_default().describe()),
+        ));
     }
     if let Some(note) = status.next_due_note() {
         notes.push((Tone::Plain, note));

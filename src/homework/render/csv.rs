@@ -23,12 +23,27 @@ pub fn render_gradebook(grades: &Grades, now: jiff::Timestamp) -> String {
         columns().map(|lessons| quoted_without_formulas(lessons[0].part.as_ref().unwrap_or(&lessons[0].lesson)));
     let mut text = format!("{GRADEBOOK_HEAD},{}\r\n", joined(headings, ","));
     for student in &grades.students {
-        let login = quoted_without_formulas(student.platform_name.as_ref().unwrap_or(&student.name));
+        let name = quoted_without_formulas(&unique_name(grades, student));
+        let login = quoted_without_formulas(login_of(student));
         let points = columns().map(|lessons| gradebook_cell(student, lessons, now));
         let id = canvas_id(grades, student).unwrap_or_default();
-        text += &format!("{login},{id},{login},,{}\r\n", joined(points, ","));
+        text += &format!("{name},{id},{login},,{}\r\n", joined(points, ","));
     }
     text
+}
+
+fn login_of(student: &Student) -> &str {
+    student.platform_name.as_ref().unwrap_or(&student.name)
+}
+
+/// The login, with the platform's ID if a classmate has the same one.
+fn unique_name(grades: &Grades, student: &Student) -> String {
+    let login = login_of(student);
+    let namesakes = grades.students.iter().filter(|other| login_of(other) == login);
+    match &student.platform_id {
+        Some(id) if namesakes.count() > 1 => format!("{login} ({id})"),
+        _ => login.to_owned(),
+    }
 }
 
 /// Canvas trusts this column more than the name, so an ID that several rows share is left out.
@@ -44,7 +59,8 @@ fn canvas_id<'a>(grades: &Grades, student: &'a Student) -> Option<&'a str> {
     }
 }
 
-/// Empty if the student hasn't begun a course's part and still has time, because a 0 would be posted as a grade.
+/// Empty if a grade is withheld, or if the student hasn't begun a course's part and still has time, because any number
+/// would be posted as a grade.
 fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Timestamp) -> String {
     let has_time = lessons[0].part.is_some() && student.due_date(lessons[0]).is_none_or(|due| due > now);
     let has_begun = student.hand_ins.iter().any(|hand_in| {
@@ -53,7 +69,8 @@ fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Time
             .any(|lesson| hand_in.lesson.as_ref() == Some(&lesson.lesson));
         is_in_part && hand_in.part.work_began.is_some()
     });
-    if has_time && !has_begun {
+    let is_withheld = lessons.iter().any(|lesson| student.is_withheld(lesson));
+    if is_withheld || (has_time && !has_begun) {
         return String::new();
     }
 
@@ -118,13 +135,18 @@ fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
 
     let flagged = joined(flags(student).map(|(_, flag)| flag.kind.label()), " | ");
     let files = joined(files(student).map(|(file, _)| file), " | ");
+    let grade = if student.withheld.is_empty() {
+        student.points_on_time.to_string()
+    } else {
+        String::new()
+    };
     cells.extend([
         student.points.to_string(),
         csv_text(&flagged),
         csv_text(&files),
         csv_text(student.platform_name.as_deref().unwrap_or_default()),
         csv_text(student.platform_id.as_deref().unwrap_or_default()),
-        student.points_on_time.to_string(),
+        grade,
         student.points_late.to_string(),
     ]);
     cells

@@ -53,6 +53,7 @@ pub use link::LinkCommand;
 pub use member::{MemberCommand, RejoinMethod};
 pub use node::{NodeCommand, PowerAction, SettingContext};
 pub use patroni::{EtcdMembers, PatroniAction, PatroniCommand, PatroniSetting, ServiceAction};
+pub use redaction::FreeText;
 pub use region::{MAX_ROUND_TRIP_US, RegionAction, RegionCommand};
 pub use restore::RestoreCommand;
 pub use rule::RuleCommand;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::passwords::without_passwords;
 
 use super::{Assignment, Facts, HbaRule, SettingRow, State, file_name};
-use crate::conninfo::without_passwords;
 
 const COLUMNS: [&str; 6] = ["file", "line", "says", "means", "subject", "amiss"];
 /// The file that wins comes first.

@@ -10,11 +10,11 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case")]
 pub enum AttemptRule {
     First,
-    #[default]
     Last,
     /// The attempt with the most points; of several, the first.
     Best,
     /// The same, even if its file is damaged or its tasks were changed.
+    #[default]
     Highest,
     /// The first result of each question and task, in whichever attempt it came.
     FirstAnswer,
@@ -32,6 +32,11 @@ impl AttemptRule {
             Self::Highest => "highest",
             Self::FirstAnswer => "first-answer",
         }
+    }
+
+    /// Whether a further attempt can only raise a student's points.
+    pub fn keeps_most_points(self) -> bool {
+        matches!(self, Self::Best | Self::Highest)
     }
 
     /// The rule in a sentence for students.

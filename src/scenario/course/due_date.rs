@@ -33,28 +33,38 @@ const ABBREVIATED_ZONES: [&str; 10] = [
 
 /// A moment, and the time zone in which it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DueDate(Zoned);
+pub struct DueDate {
+    moment: Zoned,
+    /// Whether its time and offset may have been meant as a range of times, like "10:00-12:00".
+    may_be_range: bool,
+}
 
 impl DueDate {
     pub fn timestamp(&self) -> Timestamp {
-        self.0.timestamp()
+        self.moment.timestamp()
     }
 
-    /// Fails if no time zone has its offset, as when "14:00-16:00" was meant as a range of times.
-    pub fn validate_offset(&self) -> Result<(), String> {
-        let offset = self.0.offset();
-        if (Offset::constant(-12)..=Offset::constant(14)).contains(&offset) {
-            return Ok(());
+    /// Fails if it may not be the moment that its author meant.
+    pub fn validate(&self) -> Result<(), String> {
+        let offset = self.moment.offset();
+        if !(Offset::constant(-12)..=Offset::constant(14)).contains(&offset) {
+            return Err(format!(
+                "no time zone has the offset {offset}, and a range of times can't be a due date; write one like {EXAMPLES}"
+            ));
         }
-        Err(format!(
-            "no time zone has the offset {offset}, and a range of times can't be a due date; write one like {EXAMPLES}"
-        ))
+        if self.may_be_range {
+            return Err(format!(
+                "it may be a range of times, or a time at the offset {offset}; write one time, and a region with a city \
+                 or \"UTC{offset}\""
+            ));
+        }
+        Ok(())
     }
 }
 
 impl fmt::Display for DueDate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.strftime("%a %-d %b %Y, %H:%M %Z").fmt(f)
+        self.moment.strftime("%a %-d %b %Y, %H:%M %Z").fmt(f)
     }
 }
 
@@ -68,10 +78,22 @@ impl FromStr for DueDate {
                 .later()
                 .map_err(|_| "the year is out of range".to_owned())
         });
-        parsed
-            .map(Self)
-            .map_err(|why| format!("{why}; write a due date like {EXAMPLES}"))
+        let moment = parsed.map_err(|why| format!("{why}; write a due date like {EXAMPLES}"))?;
+        Ok(Self {
+            may_be_range: may_be_range(text, &moment),
+            moment,
+        })
     }
+}
+
+/// Whether the offset follows the time directly, and would be a later time of that day. Nobody writes a range with
+/// seconds or with the `T` of ISO 8601.
+fn may_be_range(text: &str, moment: &Zoned) -> bool {
+    let text = text.to_uppercase();
+    let is_iso = text.matches(':').count() > 2 || text.split(' ').any(|word| word.contains(':') && word.contains('T'));
+    let names_zone = text.contains("UTC") || text.contains("GMT") || moment.time_zone().to_fixed_offset().is_err();
+    let end = Offset::UTC.duration_since(moment.offset());
+    !is_iso && !names_zone && end > moment.time().duration_since(Time::midnight())
 }
 
 fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {

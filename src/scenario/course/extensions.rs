@@ -8,7 +8,7 @@ use super::file::read_due_date;
 use super::{Course, DueDate};
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
-use crate::{Diagnostics, LoadError, Severity, fields};
+use crate::{Diagnostics, LoadError, fields};
 
 const WHAT: &str = "a list of extensions";
 
@@ -84,7 +84,7 @@ fn read_extension(
         );
     }
 
-    let due = read_due_date(reader, table, Severity::Error)?;
+    let due = read_due_date(reader, table)?;
     if let Some(general) = general
         && due.timestamp() <= general.timestamp()
     {

@@ -13,19 +13,13 @@ use super::{
 };
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;
-use crate::{Diagnostics, SHIPPED, Severity, fields, matches_name, resolve_renamed_lesson};
+use crate::{Diagnostics, SHIPPED, fields, matches_name, resolve_renamed_lesson};
 
 /// A lesson's number has two digits.
 const LESSONS_MAX: u32 = 99;
 
-/// The course, or None if there is an error. Without `dir` it can only list built-in lessons. A due date with an
-/// impossible offset is reported with `offset_severity`.
-pub(super) fn parse(
-    name: &str,
-    source: &str,
-    dir: Option<&Path>,
-    offset_severity: Severity,
-) -> (Option<Course>, Diagnostics) {
+/// The course, or None if there is an error. Without `dir` it can only list built-in lessons.
+pub(super) fn parse(name: &str, source: &str, dir: Option<&Path>) -> (Option<Course>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
     let tree = reader.parse_and_check_toml(&fields::course::COURSE);
     let course = tree.map(|tree| {
@@ -34,18 +28,13 @@ pub(super) fn parse(
             fields: &tree,
             heading: 0..0,
         };
-        read_course(&mut reader, &file, dir, offset_severity)
+        read_course(&mut reader, &file, dir)
     });
     reader.finish(course)
 }
 
-fn read_course(
-    reader: &mut FileReader<'_>,
-    file: &TomlTable<'_>,
-    dir: Option<&Path>,
-    offset_severity: Severity,
-) -> Course {
-    let (mut lessons, entries): (Vec<_>, Vec<_>) = read_parts(reader, file, dir, offset_severity).into_iter().unzip();
+fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Path>) -> Course {
+    let (mut lessons, entries): (Vec<_>, Vec<_>) = read_parts(reader, file, dir).into_iter().unzip();
     if lessons.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a course needs a [[part]] with a `title` and `lessons`");
     }
@@ -168,11 +157,7 @@ fn number_after_built_in(reader: &mut FileReader<'_>, file: &TomlTable<'_>, less
     }
 }
 
-pub(super) fn read_due_date(
-    reader: &mut FileReader<'_>,
-    part: &TomlTable<'_>,
-    offset_severity: Severity,
-) -> Option<DueDate> {
+pub(super) fn read_due_date(reader: &mut FileReader<'_>, part: &TomlTable<'_>) -> Option<DueDate> {
     let written = match part.value("due")?.as_datetime() {
         Some(unquoted) => SpannedText {
             text: unquoted.to_string(),
@@ -181,8 +166,8 @@ pub(super) fn read_due_date(
         None => part.text("due")?,
     };
     let (due, span) = reader.parse::<DueDate>(written)?;
-    if let Err(why) = due.validate_offset() {
-        reader.report(span, why, offset_severity);
+    if let Err(why) = due.validate() {
+        reader.error_for_author(span, why);
     }
     Some(due)
 }
@@ -200,12 +185,7 @@ fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
 }
 
 /// The lessons of all parts, each with its entry in the file.
-fn read_parts(
-    reader: &mut FileReader<'_>,
-    file: &TomlTable<'_>,
-    dir: Option<&Path>,
-    offset_severity: Severity,
-) -> Vec<(CourseLesson, String)> {
+fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Path>) -> Vec<(CourseLesson, String)> {
     let mut all: Vec<(CourseLesson, String)> = Vec::new();
     let mut titles = BTreeSet::new();
     let mut count = 0;
@@ -215,7 +195,7 @@ fn read_parts(
             reader.error(table.value_span("title").unwrap_or(0..0), "another part has this title");
         }
 
-        let due = read_due_date(reader, &table, offset_severity);
+        let due = read_due_date(reader, &table);
         for SpannedText { text: entry, span } in table.texts("lessons") {
             count += 1;
             if count > LESSONS_MAX {

@@ -137,11 +137,18 @@ impl StepParser<'_, '_> {
         }
 
         for (condition, span) in conditions.iter().zip(&spans) {
-            if let name @ ("sql_value" | "sql_rows") = condition.quantity_name() {
-                let query = r#"{ sql = "SELECT …", on = "p", value = … }"#;
-                let why = format!(
-                    "`{name}` is the latest result of any query on any node; give the goal its own query: {query}"
-                );
+            let name = condition.quantity_name();
+            if !matches!(name, "sql_value" | "sql_rows") && condition.to_string().replace(' ', "") != "sqlstate=ok" {
+                continue;
+            }
+
+            let query = r#"{ sql = "SELECT …", on = "p", value = … }"#;
+            let why =
+                format!("`{name}` is the latest result of any query on any node; give the goal its own query: {query}");
+            // Only a task's goal earns points.
+            if field == "goal" {
+                self.reader.error_for_author(span.clone(), why);
+            } else {
                 self.reader.warning(span.clone(), why);
             }
         }

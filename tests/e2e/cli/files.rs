@@ -188,7 +188,7 @@ fn conflicting_options_are_rejected() {
         "{}",
         two.err
     );
-    let recorded = plain(&["replay", "01", "--record", out.to_str().unwrap()]);
+    let recorded = plain(&["replay", "01", "--record", "copy.replab"]);
     assert!(
         recorded.code == 2 && recorded.err.contains("--record is for running labs"),
         "{}",

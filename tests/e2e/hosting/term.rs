@@ -248,7 +248,7 @@ fn grade_with_another_extensions_file(term: &Term) {
 fn restore_without_owners(term: &Term) {
     let class = &term.class;
     class.as_in_manual("docker compose down");
-    class.as_in_manual("tar -czf class-backup.tar.gz class .env");
+    class.as_in_manual("(umask 077; tar --backup=numbered -czf class-backup.tar.gz class .env)");
     class.as_in_manual("mv class class-before-restore");
     class.as_in_manual("tar -xzf class-backup.tar.gz");
     output_of(Command::new("chown").args(["-R", "root:root"]).arg(class.file("")));

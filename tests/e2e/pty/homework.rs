@@ -17,6 +17,10 @@ use crate::support::terminal::{Terminal, number_after};
 
 /// Runs a teacher's command, and returns what it prints.
 fn teacher(env: &TestEnv, args: &str) -> String {
+    teacher_with_exit_code(env, args, 0)
+}
+
+fn teacher_with_exit_code(env: &TestEnv, args: &str, code: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let output = command
         .envs(env.env())
@@ -24,7 +28,7 @@ fn teacher(env: &TestEnv, args: &str) -> String {
         .current_dir(env.path())
         .output()
         .unwrap();
-    assert!(output.status.success(), "{args}: {output:?}");
+    assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -144,7 +148,7 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     eve.command("sync off");
     finish(&env, eve, &score(1, 0, 0));
 
-    let table = teacher(&env, "grade in --lesson hw.toml --report grades.json");
+    let table = teacher_with_exit_code(&env, "grade in --lesson hw.toml --report grades.json", 1);
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/teaching/homework.md")).unwrap();
     assert!(
         manual.contains(&format!("```text\n{table}```")),

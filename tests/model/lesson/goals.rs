@@ -98,7 +98,7 @@ fn answer_from_before_a_rebuild_does_not_count() {
 }
 
 #[test]
-fn check_warns_about_goals_on_the_last_answer_and_validates_queries() {
+fn check_refuses_goals_on_the_last_answer_and_validates_queries() {
     let check = |goal: &str| {
         let text = format!(
             "title = \"T\"\nsummary = \"S\"\n[[step]]\ntask = \"T\"\ngoal = {goal}\n[[step]]\nsolution = 1\ndo = \"pause\""
@@ -111,7 +111,9 @@ fn check_warns_about_goals_on_the_last_answer_and_validates_queries() {
     };
 
     for (goal, is_error, part) in [
-        ("\"sql_value = 3\"", false, "give the goal its own"),
+        ("\"sql_value = 3\"", true, "give the goal its own"),
+        ("\"sql_rows > 0\"", true, "give the goal its own"),
+        ("\"sqlstate=ok\"", true, "give the goal its own"),
         (
             "{ sql = \"SELECT 1\", on = \"s9\", value = 1 }",
             true,

@@ -5,8 +5,9 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
 use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::vocabulary::passwords::without_passwords;
 use replab_observe::addresses::AddressBook;
-use replab_pg::conninfo::{Conninfo, without_passwords};
+use replab_pg::conninfo::Conninfo;
 
 use super::slots::slot;
 use super::*;

@@ -91,7 +91,7 @@ fn a_hand_in_in_which_the_lab_rebuilt_unasked_keeps_its_points() {
     lab.answer(SqlResult::default());
     lab.key(Playback::Answer(0));
 
-    let replayed = replay_hand_in(&hand_in("A", 1, &lab), &|| false).unwrap().unwrap();
+    let replayed = replay_hand_in(&hand_in("A", 1, &lab)).unwrap().unwrap();
     assert_eq!(replayed.script.learner.steps[&1].first_answer, Some(0));
 }
 

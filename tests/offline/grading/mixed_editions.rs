@@ -21,6 +21,7 @@ fn answered(text: &str, choices: &[usize]) -> Lab {
 }
 
 const BOTH: &str = " --lesson hw.toml old.toml";
+const RAW: &str = " --scale-editions=false";
 const QUESTIONS: [&str; 3] = ["Is p the primary?", "Is s1 the standby?", "Is the standby behind?"];
 
 fn points(desk: &Desk, options: &str) -> Vec<u64> {
@@ -31,7 +32,7 @@ fn points(desk: &Desk, options: &str) -> Vec<u64> {
 }
 
 #[test]
-fn full_marks_stay_full_marks_if_the_editions_are_scaled() {
+fn full_marks_stay_full_marks_in_every_edition() {
     let old = quiz(&QUESTIONS[..2]);
     let new = quiz(&QUESTIONS);
     let desk = Desk::new(&[
@@ -43,19 +44,18 @@ fn full_marks_stay_full_marks_if_the_editions_are_scaled() {
     desk.write("hw.toml", &new);
 
     for rule in ["first", "last", "best", "highest", "first-answer"] {
-        assert_eq!(points(&desk, &format!(" --attempt {rule}")), [2, 1, 2]);
-        assert_eq!(points(&desk, &format!(" --attempt {rule} --scale-editions")), [3, 2, 2]);
+        for (option, expected) in [("", [3, 2, 2]), (" --scale-editions", [3, 2, 2]), (RAW, [2, 1, 2])] {
+            assert_eq!(points(&desk, &format!(" --attempt {rule}{option}")), expected);
+        }
     }
 
-    for (option, first_row, names_option) in [("", ",2\r", true), (" --scale-editions", ",3\r", false)] {
-        let output = desk.run(&format!("grade in --quiet --gradebook points.csv{BOTH}{option}"));
-        let gradebook = fs::read_to_string(desk.path().join("points.csv")).unwrap();
-        assert!(
-            gradebook.split('\n').nth(1).unwrap().ends_with(first_row),
-            "{gradebook}"
-        );
-        let messages = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(messages.contains("--scale-editions"), names_option, "{messages}");
+    for (option, points) in [("", "3"), (RAW, "2")] {
+        let table = desk.stdout(&format!("grade in --gradebook book.csv --report all.csv{BOTH}{option}"));
+        let first_row = |text: &str| text.lines().nth(1).unwrap().to_owned();
+        let read = |file| first_row(&fs::read_to_string(desk.path().join(file)).unwrap());
+        assert!(first_row(&table).contains(&format!("{points}/3")), "{table}");
+        assert!(read("book.csv").ends_with(&format!(",{points}")));
+        assert!(read("all.csv").ends_with(&format!(",{points},0")));
     }
 }
 
@@ -105,7 +105,8 @@ fn a_carried_answer_has_one_grade_and_raises_no_suspicion() {
 /// A student's own screen grades each hand-in alone, so a built-in lesson must not change a carried answer's grade.
 #[test]
 fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
-    let with_bookmarks = ["901b8b00", "02284adf", "535975fd", "a266514c"];
+    let with_bookmarks = ["901b8b00", "02284adf", "535975fd", "a266514c", "6d6c0c47"];
+    let mut compared = 0;
     let lessons = released::lessons().iter();
     for lesson in lessons.filter(|lesson| with_bookmarks.contains(&lesson.release)) {
         let Some((name, text)) = SHIPPED.iter().find(|(name, _)| *name == lesson.name) else {
@@ -120,16 +121,28 @@ fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
         }
 
         let saved = replab_homework::SavedAttempt::new(old.bookmark("lab"), Some(&old));
-        for result in saved
+        let carried = saved
             .bookmark_for(&today)
-            .map_or(Vec::new(), |bookmark| bookmark.results)
-        {
-            let answer = today.question_at_step(result.step).map(|question| question.answer);
+            .map_or(Vec::new(), |bookmark| bookmark.results);
+        let context = format!("{} {name}", lesson.release);
+        if lesson.text == *text {
+            assert_eq!(carried.len(), old.learner.steps.len(), "{context}");
+        } else {
+            compared += carried.len();
+        }
+
+        for result in carried {
+            let question = today.question_at_step(result.step).expect(&context);
             assert_eq!(
-                result.record.first_answer, answer,
-                "{} {name}: {}",
-                lesson.release, result.name
+                result.record.first_answer,
+                Some(question.answer),
+                "{context}: {}",
+                result.name
             );
         }
     }
+    assert!(
+        compared > 100,
+        "only {compared} answers were carried into a changed lesson"
+    );
 }

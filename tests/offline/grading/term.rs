@@ -183,7 +183,7 @@ fn work_after_the_due_date_neither_adds_nor_removes_points() {
     let grades = desk.grades(COURSE);
     assert_eq!(
         totals(&grades),
-        json!([["Ada", 2, 3, 5], ["Ben", 5, 0, 0], ["Cleo", 0, 5, 5]])
+        json!([["Ada", 2, 3, 5], ["Ben", 5, 0, 5], ["Cleo", 0, 5, 5]])
     );
     assert_eq!(grades["students"][1]["scores"][0]["finished"], true);
     assert_eq!(grades["max_points_assigned"], 5);
@@ -235,7 +235,9 @@ fn a_drill_with_another_fault_than_the_courses_is_flagged() {
 fn an_empty_variable_counts_as_unset() {
     let desk = Desk::new(&[("1", played("Ada", 1, 1))]);
     let mut grade = Command::new(env!("CARGO_BIN_EXE_replab"));
-    grade.args(["grade", "in"]).current_dir(desk.path());
+    grade
+        .args(["grade", "in", "--lesson", "hw.toml"])
+        .current_dir(desk.path());
     grade.envs([("REPLAB_COURSE", ""), ("REPLAB_DISK_FLOOR", "")]);
     assert_eq!(grade.output().unwrap().status.code(), Some(0));
 }
@@ -269,9 +271,8 @@ fn the_option_wins_over_the_courses_rule_and_that_over_the_default() {
     let path = desk.path().join("course.toml");
     let course = fs::read_to_string(&path).unwrap();
     for (head, options, expected) in [
-        ("", "", "last"),
-        ("", " --default-attempt highest", "highest"),
-        ("attempt = 'first'", " --default-attempt highest", "first"),
+        ("", "", "highest"),
+        ("attempt = 'first'", "", "first"),
         ("attempt = 'first'", " --attempt last", "last"),
     ] {
         fs::write(&path, format!("{head}\n{course}")).unwrap();
@@ -301,7 +302,7 @@ fn a_mistyped_extension_is_reported() {
     let desk = desk_with_course(&[("ada.replab-seat/1", played("ben", 11, 1))]);
     for (student, part, code, is_reported) in [
         ("Ada", "Week 1", 0, false),
-        ("ben", "Week 1", 0, true),
+        ("ben", "Week 1", 1, true),
         ("ada", "Week 2", 3, true),
     ] {
         let file = format!("[[extension]]\nstudent = '{student}'\npart = '{part}'\ndue = 2026-02-01T00:00:00Z");

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::files::find_files;
 use super::grade_file_catching_panics;
-use crate::app::cmd::homework::attempt_rule;
 use crate::app::paths;
 use crate::app::share::seat;
 
 const CACHE_FILE: &str = "points.json";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[derive(Serialize, Deserialize)]
 struct CachedResult {
@@ -27,7 +27,7 @@ struct CachedResult {
     part: AttemptPart,
 }
 
-/// By a hash of the course and of the file's name, size and time. None for a file that has no grade.
+/// By a hash of replab's version, the course, and the file's name, size and time. None for a file that has no grade.
 type Cache = BTreeMap<u64, Option<CachedResult>>;
 
 /// The student's points by the name of the lesson. Fails if the folder or a lesson can't be read.
@@ -39,7 +39,10 @@ pub(crate) fn own_points(
 ) -> Result<BTreeMap<String, Score>> {
     let cache_path = paths::xdg_base_dirs()?.cache.join(CACHE_FILE);
     let mut cached: Cache = serde_json::from_slice(&fs::read(&cache_path).unwrap_or_default()).unwrap_or_default();
-    let course_hash = fnv(FNV_BASIS, format!("{:?} {scenarios:?}", course.lessons).as_bytes());
+    let course_hash = fnv(
+        FNV_BASIS,
+        format!("{VERSION} {:?} {scenarios:?}", course.lessons).as_bytes(),
+    );
 
     let mut results = Cache::new();
     let mut ungraded = Vec::new();
@@ -55,13 +58,16 @@ pub(crate) fn own_points(
     if !ungraded.is_empty() {
         let lessons = Lessons::load(&[], course)?;
         for (key, file) in ungraded {
-            let result = grade_file_catching_panics(&file, &lessons).ok().and_then(|graded| {
-                Some(CachedResult {
-                    lesson: graded.result.lesson?,
-                    part: graded.result.part,
-                    student: graded.student,
-                })
-            });
+            let result = grade_file_catching_panics(&file, &lessons)
+                .ok()
+                .flatten()
+                .and_then(|graded| {
+                    Some(CachedResult {
+                        lesson: graded.result.lesson?,
+                        part: graded.result.part,
+                        student: graded.student,
+                    })
+                });
             results.insert(key, result);
         }
         if let Err(error) = fs::write(&cache_path, serde_json::to_vec(&results)?) {
@@ -77,11 +83,17 @@ pub(crate) fn own_points(
     let mut scores = BTreeMap::new();
     for lesson in &course.lessons {
         let results = own.iter().filter(|result| result.lesson == lesson.name);
-        let parts: Vec<&AttemptPart> = results.map(|result| &result.part).collect();
-        if !parts.is_empty() {
-            let due = lesson.due.as_ref().map(DueDate::timestamp);
-            scores.insert(lesson.name.clone(), score(&parts, due, attempt_rule(course)));
+        let mut parts: Vec<AttemptPart> = results.map(|result| result.part.clone()).collect();
+        let Some(maximum) = parts.iter().map(AttemptPart::max_points).max() else {
+            continue;
+        };
+        for part in &mut parts {
+            part.scale_to(maximum);
         }
+
+        let due = lesson.due.as_ref().map(DueDate::timestamp);
+        let score = score(&Vec::from_iter(&parts), due, course.attempt.unwrap_or_default());
+        scores.insert(lesson.name.clone(), score);
     }
     Ok(scores)
 }

@@ -102,6 +102,6 @@ fn student_of(path: &Path) -> Option<String> {
         .take(MAX_FILE_BYTES)
         .read_to_end(&mut bytes)
         .ok()?;
-    let played = replay_hand_in(&bytes, &|| false)?.ok()?;
+    let played = replay_hand_in(&bytes)?.ok()?;
     Some(played.hand_in.name)
 }
