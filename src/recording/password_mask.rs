@@ -114,6 +114,10 @@ impl PasswordMask {
     }
 
     fn restore_text(&self, text: &mut String) {
+        *text = self.restored(text);
+    }
+
+    fn restored(&self, text: &str) -> String {
         let mut parts = text.split(PLACEHOLDER_PREFIX);
         let mut restored = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -122,7 +126,7 @@ impl PasswordMask {
                 None => restored.extend([PLACEHOLDER_PREFIX, part]),
             }
         }
-        *text = restored;
+        restored
     }
 
     /// The lesson stays as its author wrote it, because `grade` compares it. The settings may be from `--set`.
@@ -179,7 +183,9 @@ impl PasswordMask {
     }
 
     fn mask_text(&mut self, text: &str, context: Context) -> String {
-        let masked = replace_passwords(text, |password| self.placeholder_for(password, text));
+        // The end of a password is more certain if it is known, so those come first.
+        let known_masked = self.echoes.replace_in(text.to_owned(), context);
+        let masked = replace_passwords(&known_masked, |password| self.placeholder_for(password, text));
         self.echoes.replace_in(masked, context)
     }
 
@@ -191,6 +197,8 @@ impl PasswordMask {
             return password.to_owned();
         }
 
+        // It may contain a known one.
+        let password = &self.restored(password);
         let is_new = !self.numbers.contains_key(password);
         let placeholder = self.register(password);
         if is_new && !is_name_of_role(password, text) {

@@ -73,7 +73,7 @@ fn typed_passwords_reach_only_their_server() {
     };
 
     let options =
-        "up --headless --standbys 0 --share 127.0.0.1:0 --record lab.replab --report live.json --report live.html";
+        "up --headless --standbys 1 --share 127.0.0.1:0 --record lab.replab --report live.json --report live.html";
     let mut up = env.replab(&options.split(' ').collect::<Vec<_>>());
     up.args(["--set", "archive_command=true https://me:o-zq7x@store"]);
     let mut lab = BackgroundLab::spawn(&env, up.current_dir(env.path()));

@@ -117,6 +117,9 @@ fn verify_without_a_primary_fails_for_a_script_but_not_in_a_lesson() {
     }
     drop(lab);
 
-    let (code, report) = play(&env, r#"{ do = "kill p" }, { do = "verify" }"#);
-    assert_eq!((code, report["verdict"].as_str()), (Some(0), Some("unknown")));
+    let (code, report) = play(
+        &env,
+        r#"{ do = "kill p" }, { do = "verify" }, { expect = "verdict = unknown" }"#,
+    );
+    assert_eq!(code, Some(0), "{report:#}");
 }

@@ -11,7 +11,8 @@ const MIN_CHARS: usize = 4;
 const MIN_DISTINCT_CHARS: usize = 6;
 /// Without a limit, a forged file could make each message slow to mask.
 const MAX_ECHOES: usize = 200;
-const PUBLIC_WORDS: [&str; 2] = ["postgres", "password"];
+/// The superuser, and the keywords by which later passwords are found.
+const PUBLIC_WORDS: [&str; 4] = ["postgres", "password", "pgpassword", "sslpassword"];
 const QUOTES: [char; 2] = ['\'', '"'];
 
 /// What the lab does with a text.
@@ -48,7 +49,8 @@ impl Echoes {
             percent_decode_str(password).decode_utf8_lossy().into_owned(),
         ]);
         spellings.retain(|spelling| {
-            let is_public = PUBLIC_WORDS.contains(&spelling.as_str()) || self.public_words.contains(spelling);
+            let is_public =
+                PUBLIC_WORDS.contains(&spelling.to_lowercase().as_str()) || self.public_words.contains(spelling);
             !is_public && spelling.trim().chars().count() >= MIN_CHARS && self.known.len() < MAX_ECHOES
         });
         spellings
