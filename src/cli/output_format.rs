@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::TypedValueParser;
 
 /// Programs choose a format by these. Any other ending is only a part of the name, as in `talk.v2` or `out.tmp`.
-const KNOWN_EXTENSIONS: &str = "7z avi avif bmp bz2 cast csv doc docx eps gif gz heic htm html ico jpeg jpg js json \
+const KNOWN_EXTENSIONS: &str = "7z apng avi avif bmp bz2 cast csv doc docx emf eps gif gz heic htm html ico jpeg jpg js json \
     jsonl key md mkv mov mp4 numbers odp ods odt pdf png ppt pptx ps replab rtf sh sql svg svgz tar tgz tif tiff toml \
     tsv txt webm webp xhtml xls xlsx xml xz yaml yml zip zst";
 
@@ -18,7 +18,7 @@ pub(crate) struct OutputFormat {
 }
 
 impl OutputFormat {
-    pub(crate) const CAST: Self = Self::new("an asciicast", &["cast", "jsonl", "txt"]);
+    pub(crate) const CAST: Self = Self::new("an asciicast", &["cast", "json", "jsonl", "txt"]);
     pub(crate) const CSV: Self = Self::new("CSV", &["csv", "txt"]);
     pub(crate) const HTML: Self = Self::new("HTML", &["html", "htm", "txt"]);
     pub(crate) const RECORDING: Self = Self::new("a recording", &["replab", "gz"]);

@@ -1,6 +1,8 @@
 //! Decides which grades can't be known, so that the gradebook leaves them empty. Importing it overwrites the platform's
 //! grades, and it has no place for a flag, so a number there must be certain.
 
+use std::path::Path;
+
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -130,10 +132,22 @@ impl<'a> Doubts<'a> {
         describe_flag(hand_ins, |flag| flag.leaves_work_ungraded).or_else(|| {
             let file = self.skipped.iter().find(|file| {
                 let is_only_upload = student.ungraded.iter().any(|upload| upload.file == file.file);
-                is_only_upload || (file.needs_attention && student.has_uploaded(file))
+                is_only_upload || (file.needs_attention && self.is_theirs(file, student))
             })?;
             Some(format!("{}: {}", file.file, file.why))
         })
+    }
+
+    /// Whether the file's path names this student, or it is in a folder that only has their hand-ins.
+    fn is_theirs(&self, file: &SkippedFile, student: &Student) -> bool {
+        let folder = Path::new(&file.file).parent();
+        let is_in_folder = |student: &Student| {
+            let mut hand_ins = student.hand_ins.iter();
+            hand_ins.any(|hand_in| Path::new(&hand_in.file).parent() == folder)
+        };
+        let neighbours = || self.grades.students.iter().filter(|other| is_in_folder(other)).count();
+        let has_own_folder = || self.grades.students.len() > 1 && is_in_folder(student) && neighbours() == 1;
+        student.has_uploaded(file) || has_own_folder()
     }
 
     /// A file that may be what this student's work on the lesson lacks.

@@ -62,14 +62,21 @@ impl PasswordMask {
 
     /// False if the message in this line of a recording needn't pass [`Self::mask`].
     pub(crate) fn needs_line(&self, line: &str) -> bool {
-        line.contains(r#"{"Open":{"#) || !self.echoes.is_empty() || may_have_password(line)
+        let teaches_words = line.contains(r#"{"Open":{"#) || line.contains(r#"{"Command":["#);
+        teaches_words || !self.echoes.is_empty() || may_have_password(line)
     }
 
     /// Returns whether the command had any password.
     pub fn mask_command(&mut self, command: &mut Command) -> bool {
         let typed = command.clone();
         match command.free_text_mut() {
-            Some(FreeText::Any(text)) => *text = self.mask_text(text, Context::Shown),
+            Some(FreeText::Any(text)) => {
+                *text = self.mask_text(text, Context::Shown);
+                // A word with digits or signs may be a password that was typed where it couldn't be recognised.
+                for word in words_of(text).filter(|word| word.chars().all(char::is_alphabetic)) {
+                    self.echoes.add_public_words(word);
+                }
+            }
             // It must keep its keywords and its closing quote.
             Some(FreeText::SettingsLine(line)) => {
                 let (start, quote) = line.split_at(line.trim_end_matches('\'').len());

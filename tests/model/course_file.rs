@@ -283,6 +283,8 @@ fn a_due_date_that_may_be_a_range_of_times_is_ambiguous() {
         (" 10:00 - 12:00", false),
         (" 8:00-10", false),
         (" 14:00-16:00", false),
+        (" 11:00-01:00", false),
+        (" 09:00-05:00", true),
         (" 18:00-05:00", true),
         (" 10:00+12:00", true),
         (" 10:00 UTC-12", true),

@@ -226,7 +226,7 @@ fn an_ejected_cluster_has_the_version_of_its_image() {
 }
 
 #[test]
-fn a_published_course_has_no_presenters_notes() {
+fn a_published_course_has_no_presenters_notes_and_keeps_the_users_recording() {
     let folder = Folder::new();
     let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
     let notes_in = |path: PathBuf| -> Vec<String> {
@@ -236,8 +236,16 @@ fn a_published_course_has_no_presenters_notes() {
         steps.into_iter().filter_map(|step| step.note).collect()
     };
 
-    let output = folder.run(&format!("course site 08 --from {recordings}"));
-    assert!(output.status.success(), "{output:?}");
+    let sandbox = fs::read(format!("{recordings}/format-2/by-hand.replab")).unwrap();
+    fs::create_dir(folder.path("site")).unwrap();
+    fs::write(folder.path("site/08-sync-blocks.replab"), &sandbox).unwrap();
+    for _ in 0..2 {
+        let output = folder.run(&format!("course site 08 --from {recordings}"));
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert!(fs::read(folder.path("site/08-sync-blocks.backup-1.replab")).unwrap() == sandbox);
+    assert!(!folder.path("site/08-sync-blocks.backup-2.replab").exists());
+
     let notes = notes_in(Path::new(recordings).join("08-sync-blocks.replab"));
     assert!(!notes.is_empty() && notes_in(folder.path("site/08-sync-blocks.replab")).is_empty());
     let page = fs::read_to_string(folder.path("site/08-sync-blocks.html")).unwrap();

@@ -175,6 +175,15 @@ fn recording_file_name(script: &Script) -> String {
 /// Writes the recording for students, as readable as the page.
 fn publish_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
+    let is_earlier_run = |earlier: Recording| {
+        let is_same_lesson = |played: &Script| !played.interactive && played.file_stem() == script.file_stem();
+        earlier.index.header.started == recorded.index.header.started
+            || earlier.end.shared.lesson().is_some_and(is_same_lesson)
+    };
+    if recording.is_file() && !read_recording(dir, script).is_some_and(is_earlier_run) {
+        keep_users_file(&recording)?;
+    }
+
     let bytes = rewrite::without_notes(&recorded.bytes[..recorded.index.valid_len]);
     let copied = files::write_atomically(&recording, &bytes);
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
@@ -214,17 +223,21 @@ fn write_lesson_page(
     write_page(common, &dir.join(page_file_name(script)), &page)
 }
 
-/// The user has only named the folder, so a page of their own that is in the way is kept under another name.
 fn write_page(common: &GlobalOptions, path: &Path, page: &str) -> Result<()> {
     if path.is_file() && !fs::read_to_string(path).is_ok_and(|text| text.contains(OWN_PAGE_MARK)) {
-        let name = path.display();
-        let backup =
-            files::move_to_backup(path, "backup").wrap_err_with(|| format!("can't make a backup of {name}"))?;
-        print::print_message(&format!(
-            "{name} wasn't written by replab, so it was renamed to {}. To keep it in place, rename it back, and give \
-             the course a folder of its own",
-            backup.display()
-        ))?;
+        keep_users_file(path)?;
     }
     write_file(common, path, FileKind::Other, page)
+}
+
+/// The user has only named the folder, so a file of their own that is in the way is kept under another name.
+fn keep_users_file(path: &Path) -> Result<()> {
+    let name = path.display();
+    let backup = files::move_to_backup(path, "backup").wrap_err_with(|| format!("can't make a backup of {name}"))?;
+    print::print_message(&format!(
+        "{name} wasn't written for this course, so it was renamed to {}. To keep it in place, rename it back, and give \
+         the course a folder of its own",
+        backup.display()
+    ))?;
+    Ok(())
 }

@@ -6,17 +6,16 @@
 
 use std::ops::Range;
 
-use super::sql::{TokenKind, is_word_byte, tokens};
+use self::quoting::{closing_quote, in_double_quotes, skip_blanks, string_constant, unquoted_length};
+
+mod quoting;
 
 /// What is shown instead of a password that never has to be restored.
 pub const HIDDEN: &str = "(password)";
 
 /// They also end longer names, such as `PGPASSWORD`, `sslpassword` and `ldapbindpasswd`.
 const KEYWORDS: [&str; 3] = ["password", "passwd", "client_secret"];
-const ROLE_STATEMENTS: [&str; 4] = ["create role ", "create user ", "alter role ", "alter user "];
-/// How `sh` gets a single quote into a string in single quotes.
-const SHELL_QUOTES: [&str; 2] = [r"'\''", r#"'"'"'"#];
-
+const WORDS_BEFORE_COLUMN: [&str; 8] = ["select", "set", "where", "on", "and", "or", "not", "when"];
 /// How far the search looks around a keyword, so that a huge text doesn't take quadratic time.
 const REACH_BYTES: usize = 4_096;
 
@@ -82,154 +81,99 @@ fn after_keyword(text: &str, keyword: Range<usize>) -> Option<Range<usize>> {
     if before.ends_with('"') {
         after = after.strip_prefix('"').unwrap_or(after);
     }
-    let ends_string = after.starts_with('\'') && before.matches('\'').count() % 2 == 1 && !after.starts_with("''");
-    if ends_string && !is_role_statement(before) {
-        return None;
-    }
 
     let (value, inside) = match after.trim_start().strip_prefix('=') {
-        Some(value) if before.ends_with(['?', '&']) => (value, 0..unquoted_length(value.split('&').next()?)),
-        Some(value) => {
-            let value = value.trim_start();
-            let inside = string_constant(value).or_else(|| in_double_quotes(value));
-            (value, inside.unwrap_or_else(|| 0..unquoted_length(value)))
-        }
+        Some(value) => (value.trim_start(), assigned_value(before, value.trim_start())?),
         None => {
             let value = skip_blanks(after);
-            let is_separate = value.len() < after.len();
-            let mistyped = || wrongly_quoted(value).filter(|_| is_separate && is_role_statement(before));
-            (value, string_constant(value).or_else(mistyped)?)
+            let value = value.strip_prefix("to ").unwrap_or(value);
+            (value, sql_value(before, value, value.len() < after.len())?)
         }
     };
     let start = text.len() - value.len();
     Some(start + inside.start..start + inside.end)
 }
 
-fn is_role_statement(start: &str) -> bool {
-    ROLE_STATEMENTS.iter().any(|statement| start.contains(statement))
-}
-
-/// The text after its leading white space and comments. A shell command may continue on the next line.
-fn skip_blanks(mut text: &str) -> &str {
-    loop {
-        text = text.trim_start().trim_start_matches("\\\n").trim_start();
-        match tokens(text).next() {
-            Some((TokenKind::Comment, comment)) => text = &text[comment.len()..],
-            _ => return text,
-        }
+/// What follows `password=` in a connection string, a URI, a shell command or SQL.
+fn assigned_value(before: &str, value: &str) -> Option<Range<usize>> {
+    if before.ends_with(['?', '&']) {
+        return Some(0..unquoted_length(value.split('&').next()?));
     }
-}
+    if let Some(inside) = string_constant(value, true).or_else(|| in_double_quotes(value)) {
+        return Some(inside);
+    }
 
-/// The inside of the SQL string that the text starts with.
-fn string_constant(text: &str) -> Option<Range<usize>> {
-    let quoted = ["e", "u&", ""]
-        .iter()
-        .find_map(|prefix| text.strip_prefix(prefix).filter(|rest| rest.starts_with('\'')));
-    let Some(quoted) = quoted else {
-        return in_dollar_quotes(text);
+    let is_variable = before.ends_with("pg");
+    let value = if is_variable {
+        value.split([';', '&', '|']).next()?
+    } else {
+        value
     };
-
-    let prefix = text.len() - quoted.len();
-    let inside = match SHELL_QUOTES.iter().find(|quote| quoted.starts_with(**quote)) {
-        Some(quote) => quote.len()..quoted.rfind(quote).filter(|end| *end > 0).unwrap_or(quoted.len()),
-        None => in_single_quotes(quoted),
-    };
-    Some(prefix + inside.start..prefix + inside.end)
+    let length = unquoted_length(value);
+    (is_variable || !(is_column(before) || &value[..length] == "null")).then_some(0..length)
 }
 
-fn in_single_quotes(text: &str) -> Range<usize> {
-    let count_quotes = |text: &str| text.len() - text.trim_start_matches('\'').len();
+/// Whether the name that ends this text is a column's, as in `SET password = crypt(…)` or `ON u.password = v.password`.
+fn is_column(before: &str) -> bool {
+    let before_name = before.trim_end_matches(|c: char| c.is_alphanumeric() || "_.\"(".contains(c));
+    let last_word = before_name.split_whitespace().next_back().unwrap_or_default();
+    before_name.ends_with(char::is_whitespace) && (last_word.ends_with(',') || WORDS_BEFORE_COLUMN.contains(&last_word))
+}
 
-    // Each SQL or configuration string around the value doubles its quotes, so one quote is 1, 2 or 4 characters wide.
-    // Quotes at the start of the value come in pairs.
-    let opening = count_quotes(text);
-    let quote_width = 1 << opening.trailing_zeros();
-    if quote_width > 1 && !text[opening..].contains('\'') && text[opening..].starts_with([' ', ';', ')', '"']) {
-        return 0..0;
+/// What follows `PASSWORD` in SQL.
+fn sql_value(before: &str, value: &str, is_separate: bool) -> Option<Range<usize>> {
+    if !is_role_statement(before) {
+        // In `SELECT 'wrong password', 1`, the quote closes a string.
+        let closes_string = !is_separate && before.matches('\'').count() % 2 == 1 && !value.starts_with("''");
+        return string_constant(value, false).filter(|_| !closes_string);
     }
 
-    let mut position = quote_width;
-    while let Some(offset) = text[position..].find('\'') {
-        let quotes_start = position + offset;
-        // Whether a backslash escapes the quote depends on the strings around the value, which aren't known here.
-        if text[..quotes_start].ends_with('\\') {
-            break;
-        }
-
-        // A pair of quotes belongs to the value. An odd one closes it, unless the string continues on the next line.
-        let length = count_quotes(&text[quotes_start..]);
-        let quotes = length / quote_width;
-        position = quotes_start + length;
-        if quotes % 2 == 1 {
-            let rest = &text[position..];
-            let next = skip_blanks(rest);
-            if !next.starts_with('\'') || !rest[..rest.len() - next.len()].contains('\n') {
-                return quote_width..quotes_start + (quotes - 1) * quote_width;
-            }
-            position = text.len() - next.len() + count_quotes(next).min(quote_width);
-        }
-    }
-    quote_width..text.len()
+    // PostgreSQL refuses a password in other quotes or in none, and repeats it in the error.
+    let word = &value[..unquoted_length(value)];
+    let is_mistyped = is_separate && word.starts_with(|c: char| c.is_alphanumeric() || !c.is_ascii()) && word != "null";
+    let quoted = string_constant(value, false).or_else(|| in_double_quotes(value).filter(|_| is_separate));
+    quoted.or(is_mistyped.then_some(0..word.len()))
 }
 
-/// A shell may need a backslash before each dollar sign.
-fn in_dollar_quotes(text: &str) -> Option<Range<usize>> {
-    let dollar = ["$", r"\$"].into_iter().find(|dollar| text.starts_with(dollar))?;
-    let (tag, _) = text[dollar.len()..].split_once(dollar)?;
-    if !tag.bytes().all(is_word_byte) {
-        return None;
-    }
-
-    let quote = &text[..2 * dollar.len() + tag.len()];
-    let length = text[quote.len()..].find(quote);
-    Some(quote.len()..length.map_or(text.len(), |length| quote.len() + length))
-}
-
-fn in_double_quotes(text: &str) -> Option<Range<usize>> {
-    let inside = text.strip_prefix('"')?;
-    let mut quotes = inside.match_indices('"');
-    let end = quotes.find(|(at, _)| !inside[..*at].ends_with('\\'));
-    Some(1..end.map_or(text.len(), |(at, _)| 1 + at))
-}
-
-/// A password in double quotes or in none. PostgreSQL refuses it, and quotes it in the error.
-fn wrongly_quoted(text: &str) -> Option<Range<usize>> {
-    let word = &text[..unquoted_length(text)];
-    let is_value = word.starts_with(char::is_alphanumeric) && word != "null";
-    in_double_quotes(text).or(is_value.then_some(0..word.len()))
-}
-
-/// The length of a value that ends at white space, without the signs that close the strings around it.
-fn unquoted_length(text: &str) -> usize {
-    let mut spaces = text.match_indices(char::is_whitespace);
-    let end = spaces.find(|(at, _)| !text[..*at].ends_with('\\'));
-    let word = &text[..end.map_or(text.len(), |(at, _)| at)];
-
-    let is_string_end = |(at, _): &(usize, &str)| word[at + 1..].starts_with([',', ')', ';', ':']);
-    let word = &word[..word
-        .match_indices('\'')
-        .find(is_string_end)
-        .map_or(word.len(), |(at, _)| at)];
-    let word = word.trim_end_matches(['\'', '"', '`', '\\', ';']);
-    word.strip_suffix("$$").unwrap_or(word).len()
+fn is_role_statement(before: &str) -> bool {
+    let statement = before.rsplit(';').next().unwrap_or_default();
+    let words: Vec<&str> = statement
+        .split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
+    words
+        .windows(2)
+        .any(|pair| matches!(pair, ["create" | "alter", "role" | "user"]))
 }
 
 /// The password of `scheme://user:password@host`, given the position of its first colon.
 fn in_uri(text: &str, colon: usize) -> Option<Range<usize>> {
-    let uri = text[colon..].strip_prefix("://")?.split(char::is_whitespace).next()?;
+    let rest = text[colon..].strip_prefix("://")?;
+    let word = rest.split(char::is_whitespace).next()?;
+    let before_scheme = text[..colon].trim_end_matches(char::is_alphanumeric);
+    let uri = match closing_quote(before_scheme, rest) {
+        Some(end) if !word.contains('@') => &rest[..end],
+        _ => word,
+    };
+
     let (credentials, _) = uri.rsplit_once('@')?;
     let (user, password) = credentials.split_once(':')?;
+    let is_port = password
+        .split_once('/')
+        .is_some_and(|(port, _)| port.parse::<u16>().is_ok());
     let start = colon + "://".len() + user.len() + 1;
-    Some(start..start + password.len())
+    (!is_port).then_some(start..start + password.len())
 }
 
 /// What follows `:port:database:user:`, if the text starts with that.
 fn after_login_fields(text: &str) -> Option<&str> {
     let mut rest = text.strip_prefix(':')?;
     let mut next_field = || {
-        let length = rest.find(|c| !is_field_char(c))?;
+        let length = rest.find(|c| !is_field_char(c) && c != ' ')?;
         let field = &rest[..length];
-        rest = rest[length..].strip_prefix(':').filter(|_| length > 0)?;
+        rest = rest[length..]
+            .strip_prefix(':')
+            .filter(|_| field.starts_with(is_field_char))?;
         Some(field)
     };
     let [port, _database, _user] = [next_field()?, next_field()?, next_field()?];
@@ -240,28 +184,23 @@ fn after_login_fields(text: &str) -> Option<&str> {
 
 /// A field may also be a wildcard or a shell's variable.
 fn is_field_char(c: char) -> bool {
-    c.is_alphanumeric() || "*_-.${}".contains(c)
+    c.is_alphanumeric() || "*_-.@+${}".contains(c)
 }
 
 /// The password of `host:port:database:user:password`, given the position of its first colon.
 fn in_password_file(text: &str, colon: usize) -> Option<Range<usize>> {
     let rest = after_login_fields(&text[colon..])?;
-    let before_host = text[..colon].trim_end_matches(|c| is_field_char(c) || "/:".contains(c));
-    let start = text.len() - rest.len();
-    let is_ipv6_address = text[before_host.len()..start]
-        .chars()
-        .all(|c| c == ':' || c.is_ascii_hexdigit());
-    if is_ipv6_address {
-        return None;
-    }
-
-    // If the line is in quotes, its password may have spaces.
     let line = rest.lines().next()?;
-    let quote = before_host.chars().last().filter(|c| "'\"".contains(*c));
-    let length = quote
-        .and_then(|quote| line.find(quote))
-        .unwrap_or_else(|| unquoted_length(line));
+    let before_host = text[..colon].trim_end_matches(|c| is_field_char(c) || "/:".contains(c));
+    let length = match closing_quote(before_host, line) {
+        Some(end) => end,
+        None => unquoted_length(line.split('>').next()?),
+    };
+
     // `printf` may end the line with an escape.
     let password = line[..length].trim_end_matches(r"\n");
-    Some(start..start + password.len())
+    let start = text.len() - rest.len();
+    let whole = &text[before_host.len()..start + password.len()];
+    let is_address_or_time = whole.chars().all(|c| c.is_ascii_hexdigit() || ":/. ".contains(c));
+    (!is_address_or_time).then_some(start..start + password.len())
 }

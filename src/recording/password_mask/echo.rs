@@ -11,8 +11,16 @@ const MIN_CHARS: usize = 4;
 const MIN_DISTINCT_CHARS: usize = 6;
 /// Without a limit, a forged file could make each message slow to mask.
 const MAX_ECHOES: usize = 200;
-/// The superuser, and the keywords by which later passwords are found.
-const PUBLIC_WORDS: [&str; 4] = ["postgres", "password", "pgpassword", "sslpassword"];
+const MAX_PUBLIC_WORDS: usize = 100_000;
+/// The names in every lab, and the keywords by which later passwords are found.
+const PUBLIC_WORDS: [&str; 6] = [
+    "postgres",
+    "replab",
+    "replab_repl",
+    "password",
+    "pgpassword",
+    "sslpassword",
+];
 const QUOTES: [char; 2] = ['\'', '"'];
 
 /// What the lab does with a text.
@@ -27,7 +35,8 @@ pub(super) enum Context {
 pub(super) struct Echoes {
     /// Each password with its placeholder. The longest come first, since one may contain another.
     known: Vec<(String, String)>,
-    /// The words of the lesson and the names of the nodes, which must stay readable.
+    /// The words of the lesson and of earlier commands, and the names of the nodes. Masking one would only give the
+    /// password away, and make the results unreadable.
     public_words: BTreeSet<String>,
 }
 
@@ -37,7 +46,9 @@ impl Echoes {
     }
 
     pub(super) fn add_public_words(&mut self, text: &str) {
-        self.public_words.extend(words_of(text).map(str::to_owned));
+        let free_room = MAX_PUBLIC_WORDS.saturating_sub(self.public_words.len());
+        self.public_words
+            .extend(words_of(text).take(free_room).map(str::to_owned));
     }
 
     /// A new password as it was typed, and as the server may print it once its escapes are resolved.
@@ -76,7 +87,8 @@ impl Echoes {
 fn is_echo(text: &str, at: usize, password: &str, context: Context) -> bool {
     let before = &text[..at];
     let after = &text[at + password.len()..];
-    if before.ends_with(is_word_char) || after.starts_with(is_word_char) {
+    let follows_escape = before.ends_with(r"\n") || before.ends_with(r"\t");
+    if (before.ends_with(is_word_char) && !follows_escape) || after.starts_with(is_word_char) {
         return false;
     }
 

@@ -93,7 +93,10 @@ fn may_be_range(text: &str, moment: &Zoned) -> bool {
     let is_iso = text.matches(':').count() > 2 || text.split(' ').any(|word| word.contains(':') && word.contains('T'));
     let names_zone = text.contains("UTC") || text.contains("GMT") || moment.time_zone().to_fixed_offset().is_err();
     let end = Offset::UTC.duration_since(moment.offset());
-    !is_iso && !names_zone && end > moment.time().duration_since(Time::midnight())
+    let is_later = end > moment.time().duration_since(Time::midnight());
+    // "11:00-01:00" is far more likely to end at 1 p.m. than to be a time in the Azores.
+    let ends_after_noon = moment.hour() <= 12 && (1..=2).contains(&end.as_hours());
+    !is_iso && !names_zone && (is_later || ends_after_noon)
 }
 
 fn split_moment_and_zone(text: &str) -> Result<(DateTime, TimeZone), String> {

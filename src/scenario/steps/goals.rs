@@ -1,6 +1,6 @@
 //! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
 
-use replab_model::lessons::condition::Condition;
+use replab_model::lessons::condition::{Condition, QuantityValue};
 use replab_model::lessons::script::{Experiment, FaultTest, GoalQuery, Step, StepKind};
 
 use crate::spanned::{SpannedStep, TextSpans};
@@ -138,7 +138,8 @@ impl StepParser<'_, '_> {
 
         for (condition, span) in conditions.iter().zip(&spans) {
             let name = condition.quantity_name();
-            if !matches!(name, "sql_value" | "sql_rows") && condition.to_string().replace(' ', "") != "sqlstate=ok" {
+            let is_any_success = name == "sqlstate" && condition.accepts(&QuantityValue::Text("ok".to_owned()));
+            if !is_any_success && !matches!(name, "sql_value" | "sql_rows") {
                 continue;
             }
 

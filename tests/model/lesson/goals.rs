@@ -113,7 +113,8 @@ fn check_refuses_goals_on_the_last_answer_and_validates_queries() {
     for (goal, is_error, part) in [
         ("\"sql_value = 3\"", true, "give the goal its own"),
         ("\"sql_rows > 0\"", true, "give the goal its own"),
-        ("\"sqlstate=ok\"", true, "give the goal its own"),
+        ("\"sqlstate == OK\"", true, "give the goal its own"),
+        ("\"sqlstate != 42P01\"", true, "give the goal its own"),
         (
             "{ sql = \"SELECT 1\", on = \"s9\", value = 1 }",
             true,

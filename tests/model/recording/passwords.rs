@@ -71,6 +71,19 @@ fn every_form_is_masked_and_keeps_its_syntax() {
         ("psql 'postgresql://a:", "p%40s@s", "@host/db'"),
         ("psql postgres://host/db?password=", "abc", "&user=a"),
         ("PGPASSWORD=", "abc", " psql"),
+        ("export PGPASSWORD=", "abc", ";psql"),
+        ("PGPASSWORD='", r#"a'"'"'b"#, "' psql"),
+        ("ALTER ROLE a PASSWORD E'", r"a\'b", "' LOGIN"),
+        ("ALTER ROLE a PASSWORD '", r"ab\", "' LOGIN"),
+        ("/* it's new */ CREATE  ROLE a PASSWORD'", "abc", "'"),
+        ("ALTER USER a SET PASSWORD TO '", "abc", "'"),
+        ("ALTER USER a PASSWORD ", "‘abc’", ";"),
+        (r"EXECUTE E'CREATE ROLE a PASSWORD \'", "abc", r"\''"),
+        (r"CONNECTION E'host=a password=\'", "a b", r"\''"),
+        ("CONNECTION $c$host=a password=", "abc", "$c$"),
+        ("CONNECTION 'postgresql://a:", "two words", "@host/db'"),
+        ("echo 'db:5432:my db:ada@example.com:", "abc", "'"),
+        ("echo db:5432:db:ada:", "xyz", ">>file"),
         ("export PGPASSWORD=\"", "a b", "\"; psql"),
         ("echo '*:*:*:a:", "a b:c", "' >> ~/.pgpass"),
         ("echo localhost:5432:db:a:", "abc", " >> ~/.pgpass"),
@@ -88,6 +101,11 @@ fn texts_without_a_password_stay_as_they_are() {
         "SET password_encryption = 'md5'",
         "SELECT 'wrong password', 'x'",
         "SELECT password FROM users",
+        "UPDATE users SET password = NULL, old_password=crypt(a, b)",
+        "UPDATE users SET a=1,password=NULL",
+        "SELECT 1 FROM u JOIN v ON (u.password = v.password)",
+        "CREATE ROLE a; CREATE TABLE t (id int, password text)",
+        "SELECT 'http://host:8080/a@b'",
         "password authentication failed for user \"a\"",
         "User \"a\" has no password assigned.",
         "psql postgresql://a@host:5432/db",
@@ -110,11 +128,25 @@ fn an_echo_is_masked_unless_the_lab_needs_the_word() {
         ("postgres", "role \"postgres\"", [false, false]),
         ("shop", "role \"shop\"", [false, false]),
         ("on", "'on'", [false, false]),
+        ("replab", "replab.items", [false, false]),
+        ("orders", "orders", [false, false]),
+        ("hunter2", r"one\nhunter2", [true, true]),
     ] {
         let mut mask = PasswordMask::default();
+        type_in(&mut mask, "CREATE TABLE orders ()");
         type_in(&mut mask, &format!("CREATE ROLE shop PASSWORD '{password}'"));
         assert_eq!(echo(&mut mask, text), in_output_and_log, "{password} in {text}");
     }
+}
+
+#[test]
+fn a_known_passphrase_is_masked_whole_where_it_has_no_quotes() {
+    let mut mask = PasswordMask::default();
+    type_in(&mut mask, "OPTIONS (password 'correct horse')");
+    assert_eq!(
+        type_in(&mut mask, "echo password=correct horse"),
+        "echo password=hidden_password_1"
+    );
 }
 
 #[test]
@@ -161,7 +193,7 @@ fn every_command_with_free_text_is_masked_and_can_be_read_again() {
 proptest! {
     #[test]
     fn the_server_gets_what_was_typed(
-        texts in prop::collection::vec(r#"x(password|PASSWORD | |=|'|''|"|\$\$|\\|://|:|@|\*|abcd|hidden|_1|1|ü|\n){0,14}"#, 1..4)
+        texts in prop::collection::vec(r#"x(password|PASSWORD | |=|'|''|"|\$\$|\\|://|:|@|\*|abcd|hidden|create role |e|pg|;|:1:a:b:|_1|1|ü|\n){0,14}"#, 1..4)
     ) {
         let mut mask = PasswordMask::default();
         for text in texts {

@@ -306,8 +306,8 @@ fn passwords_that_contain_quotes_are_hidden_completely() {
         ("PASSWORD '''a''' LOGIN", "PASSWORD '(password)' LOGIN"),
         ("'PASSWORD ''a''''b'' LOGIN'", "'PASSWORD ''(password)'' LOGIN'"),
         ("'password=''a b''';", "'password=''(password)''';"),
-        // After a backslash and a quote the end of the password is uncertain.
-        (r"password='a\'b' port=1", "password='(password)"),
+        (r"password='a\'b' port=1", "password='(password)' port=1"),
+        // After a backslash and a quote inside another string, the end of the password is uncertain.
         (r"'password=''a\''b'' port=1'", "'password=''(password)"),
         (r"'password=''a\\''b'' port=1'", "'password=''(password)"),
     ] {

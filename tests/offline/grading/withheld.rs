@@ -141,6 +141,16 @@ fn an_archive_without_a_name_may_have_anybodys_missing_work() {
 }
 
 #[test]
+fn an_archive_in_a_students_own_folder_is_theirs() {
+    let desk = Desk::new(&[
+        ("ada/first", played("Ada", 1, 0)),
+        ("ada/second.tgz", ARCHIVE.to_vec()),
+        ("ben/first", played("Ben", 2, 0)),
+    ]);
+    assert_gradebook(&desk, HW, 1, &["Ada=", "Ben=3"]);
+}
+
+#[test]
 fn a_killed_lab_counts_up_to_there() {
     let header = encode_header(&Header::default());
     let desk = Desk::new(&[
