@@ -115,7 +115,7 @@ fn typed_passwords_reach_only_their_server() {
         at: address.parse().unwrap(),
         word: word.to_owned(),
     };
-    let viewed = viewer.sent_until("all done");
+    let events = viewer.sent_until("all done");
     lab.terminate(Signal::TERM);
 
     run(&[
@@ -136,7 +136,7 @@ fn typed_passwords_reach_only_their_server() {
         "--report",
         "r.md",
     ]);
-    outputs.push(("a viewer".to_owned(), viewed));
+    outputs.push(("a viewer".to_owned(), events));
     for file in [
         "lab.cast",
         "lab.html",

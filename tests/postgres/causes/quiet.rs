@@ -70,7 +70,7 @@ async fn untouched_labs_have_no_findings_while_all_cores_are_busy() {
             }
         });
     }
-    let labs = [standbys, primaries, patroni].into_iter().flatten();
+    let labs = standbys.into_iter().chain(primaries).chain(patroni);
     let seen = futures_util::future::join_all(labs.map(findings_of)).await;
     IS_OVER.store(true, Ordering::Relaxed);
     assert!(seen.iter().all(BTreeMap::is_empty), "{seen:#?}");
