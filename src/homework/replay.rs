@@ -17,8 +17,8 @@ use crate::pairing::Outline;
 /// No more of a file is read: some five hours of a lesson.
 pub const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_MESSAGES: usize = 2_000_000;
-/// Commands, keys and their results take much longer to replay than samples. A lesson has a few hundred.
-const MAX_NOTABLE_MESSAGES: usize = 100_000;
+/// Commands and keys take much longer to replay than samples. A student gives a few hundred.
+const MAX_INPUTS: usize = 100_000;
 /// More than a valid lesson has.
 const MAX_STEPS: usize = 2_000;
 const MAX_NODES: usize = 128;
@@ -118,7 +118,7 @@ struct Replay {
     passwords: PasswordMask,
     writer: WriterPlan,
     messages: usize,
-    notable_messages: usize,
+    inputs: usize,
     identity: Sha256,
     slept_us: u64,
     is_resumed: bool,
@@ -128,8 +128,8 @@ struct Replay {
 
 impl Replay {
     fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), ReplayError> {
-        self.notable_messages += usize::from(!msg.can_delay_redraw());
-        if self.messages >= MAX_MESSAGES || self.notable_messages > MAX_NOTABLE_MESSAGES {
+        self.inputs += usize::from(matches!(msg, Msg::Command(..) | Msg::Play(_)));
+        if self.messages >= MAX_MESSAGES || self.inputs > MAX_INPUTS {
             return Err(ReplayError::TooLong);
         }
 

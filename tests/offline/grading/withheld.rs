@@ -164,14 +164,14 @@ fn a_killed_lab_counts_up_to_there() {
 
 #[test]
 fn a_hand_in_beyond_the_limit_has_no_partial_grade() {
-    let with_pauses = |count: usize| {
+    let with_keys = |count: usize| {
         edited_recording(&played("Ada", 1, 1), |_, all| {
             let at = all[1].0;
-            all.splice(1..1, std::iter::repeat_n((at, Msg::Slept(0)), count));
+            all.splice(1..1, std::iter::repeat_n((at, Msg::Play(Playback::Auto)), count));
         })
     };
-    assert_gradebook(&Desk::new(&[("a", with_pauses(1_000))]), HW, 0, &["Ada=5"]);
-    assert_gradebook(&Desk::new(&[("a", with_pauses(100_001))]), HW, 1, &["Ada="]);
+    assert_gradebook(&Desk::new(&[("a", with_keys(1_000))]), HW, 0, &["Ada=5"]);
+    assert_gradebook(&Desk::new(&[("a", with_keys(100_001))]), HW, 1, &["Ada="]);
 }
 
 #[test]
