@@ -50,7 +50,7 @@ fn hand_in_survives_a_classmate_who_takes_its_name() {
     let message = refused.text();
     assert!(message.contains("Ada") && message.contains("running lab"), "{message}");
     assert!(!message.contains("delete"), "{message}");
-    assert!(output(&env, &["play", &homework, "--headless", "--record", &out]).contains("running lab"));
+    assert!(output(&env, &["play", &homework, "--headless", "--record", &out]).contains("is a hand-in"));
 
     fs::remove_file(&out).unwrap();
     let mut ben = play("Ben");

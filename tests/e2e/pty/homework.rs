@@ -430,7 +430,7 @@ fn the_rule_for_attempts_is_stated_at_the_start_and_before_quitting() {
     fs::create_dir(env.path().join("in")).unwrap();
     let states_rule = |screen: &str| {
         let words: Vec<&str> = screen.split_whitespace().collect();
-        AttemptRule::Last
+        AttemptRule::Highest
             .describe()
             .split(' ')
             .all(|word| words.contains(&word))
