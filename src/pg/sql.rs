@@ -504,7 +504,7 @@ pub fn cancel_sync_waits(terminate: bool) -> String {
     };
     format!(
         "SELECT count(*) FROM (SELECT {function}(pid) AS done FROM pg_stat_activity \
-         WHERE wait_event = 'SyncRep') x WHERE done"
+         WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep') x WHERE done"
     )
 }
 

@@ -110,7 +110,7 @@ SELECT json_build_object(
   'slots', coalesce((SELECT json_agg(json_build_object('name', slot_name, 'status', wal_status, 'active', active, 'pid', active_pid,
       'is_synced', pg_is_in_recovery() AND to_jsonb(s) ->> 'synced' IS NOT DISTINCT FROM 'true')) FROM pg_replication_slots s), '[]'),
   'waits', coalesce((SELECT json_object_agg(pid, json_build_object('began', extract(epoch FROM coalesce(query_start, state_change)),
-      'age', coalesce(extract(epoch FROM clock_timestamp() - query_start) * 1000, 0))) FROM pg_stat_activity WHERE wait_event = 'SyncRep'), '{}'),
+      'age', coalesce(extract(epoch FROM clock_timestamp() - query_start) * 1000, 0))) FROM pg_stat_activity WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep'), '{}'),
   'backends', coalesce((SELECT json_object_agg(pid, json_build_object('state', coalesce(state, ''), 'born', extract(epoch FROM backend_start)::text)) FROM pg_stat_activity WHERE backend_type = 'client backend'), '{}'),
   'limits', (SELECT json_object_agg(name, setting::bigint) FROM pg_settings WHERE name IN
       ('max_connections', 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions', 'max_locks_per_transaction')),
