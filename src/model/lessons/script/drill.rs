@@ -4,7 +4,7 @@
 //!
 //! 1. Append a `[[variant]]` (`docs/reference/scenario-format.md`) to one of lessons 72 to 75. A drill can have up to
 //!    nine. Add yours at the end, because seed N selects the Nth variant. Larger seeds wrap around, so they may now
-//!    select a different fault. Mention that in the upgrade steps (`docs/upgrading.md`), since teachers put seeds in
+//!    select a different fault. Mention that in the upgrade steps (`CHANGELOG.md`), since teachers put seeds in
 //!    their courses.
 //! 2. Name the variant after the `cause` that `replab status --json` reports for its fault, because the test waits for
 //!    that cause. If the lab can't diagnose the fault yet, first add a known error or a finding, as
