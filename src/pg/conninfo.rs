@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use percent_encoding::percent_decode_str;
 use replab_model::cluster::nodes::setup::Peer;
 use replab_model::escape_control_chars;
 
@@ -98,22 +99,11 @@ fn parse_uri(rest: &str) -> BTreeMap<String, String> {
         .into_iter()
         .chain(query.split('&').filter_map(|pair| pair.split_once('=')));
     pairs
-        .map(|(key, value)| (key.to_owned(), percent_decoded(value)))
+        .map(|(key, value)| {
+            (
+                key.to_owned(),
+                percent_decode_str(value).decode_utf8_lossy().into_owned(),
+            )
+        })
         .collect()
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        if let Some(byte) = byte {
-            bytes.push(byte);
-            bytes.extend(&part.as_bytes()[2..]);
-        } else {
-            bytes.push(b'%');
-            bytes.extend(part.as_bytes());
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -204,18 +204,7 @@ pub fn text_direction(markdown: &str) -> &'static str {
 
 /// Escapes a text. Characters that can't be shown, or that change the reading direction, are dropped.
 fn escape(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in printable_chars(text) {
-        match c {
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '&' => safe.push_str("&amp;"),
-            '"' => safe.push_str("&quot;"),
-            '\'' => safe.push_str("&#39;"),
-            c => safe.push(c),
-        }
-    }
-    safe
+    html_escape::encode_quoted_attribute(&String::from_iter(printable_chars(text))).into_owned()
 }
 
 /// The characters of a text that can be shown; tabs become spaces, line breaks stay.

@@ -1,6 +1,5 @@
 //! The commands that install PostgreSQL or Docker with this machine's package manager, if that has them.
 
-use std::env;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -19,14 +18,12 @@ const MANAGERS: [PackageManager; 6] = [
 
 /// The path of a program that the shell would find.
 pub fn find_in_path(program: &str) -> Option<PathBuf> {
-    find_all_in_path(program).into_iter().next()
+    which::which(program).ok()
 }
 
 /// All programs of this name in the PATH, in its order.
 pub fn find_all_in_path(program: &str) -> Vec<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let candidates = env::split_paths(&path).map(|dir| dir.join(program));
-    candidates.filter(|file| file.is_file()).collect()
+    which::which_all(program).into_iter().flatten().collect()
 }
 
 fn detect_package_manager() -> Option<PackageManager> {

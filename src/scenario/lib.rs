@@ -4,7 +4,6 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::path::Path;
 
 use replab_model::cluster::command::closest_spelling;
@@ -306,12 +305,10 @@ pub fn load_topology(path: &Path) -> Result<Topology, LoadError> {
 
 const SIZE_MAX: u64 = 1024 * 1024;
 
-/// Reads a UTF-8 file of at most [`SIZE_MAX`] bytes. `what` is what messages call the file: "a lesson".
+/// Reads a text file of at most [`SIZE_MAX`] bytes. `what` is what messages call the file: "a lesson".
 fn read(path: &Path, what: &str) -> Result<String, LoadError> {
     let name = path.display().to_string();
-    let mut bytes = Vec::new();
-    let result = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
-    result.map_err(|e| LoadError::Unreadable {
+    let bytes = regular_file::read_decoded(path, SIZE_MAX).map_err(|e| LoadError::Unreadable {
         path: name.clone(),
         why: e.to_string(),
     })?;
@@ -333,14 +330,6 @@ fn read(path: &Path, what: &str) -> Result<String, LoadError> {
             "",
             0..0,
             format!("the file exceeds the size limit for {what} (1 MiB)"),
-        ));
-    }
-
-    if regular_file::is_utf16(&bytes) {
-        return Err(invalid(
-            "",
-            0..0,
-            "the file is UTF-16, which Windows calls Unicode: save it as UTF-8".to_owned(),
         ));
     }
 

@@ -1,9 +1,11 @@
 //! Opens files that the user names, regular ones only: reading a pipe may wait for ever, and a device may have no end.
 
 use std::fs::{self, File, FileType};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
+
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 /// Opens a regular file; the error says what else it is.
 pub fn open(path: &Path) -> io::Result<File> {
@@ -26,17 +28,25 @@ fn describe_file_type(kind: FileType) -> &'static str {
     }
 }
 
-/// Whether a file's bytes begin as UTF-16 text does: with a byte order mark, or with an ASCII character in two bytes.
-pub fn is_utf16(bytes: &[u8]) -> bool {
-    matches!(
-        bytes,
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, ..] | [0, 1..0x80, ..]
-    )
+/// A user's text as UTF-8, without its byte order mark. Only that mark shows that it is UTF-16. Any other bytes pass
+/// unchanged, so that a script can set its own `client_encoding`.
+pub fn decoded<R: Read>(text: R) -> impl Read + use<R> {
+    DecodeReaderBytesBuilder::new()
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(text)
 }
 
-/// Says what a file is, and what to do, if it begins like a format that people mistake for a TOML file.
-pub(crate) fn describe_other_format(bytes: &[u8]) -> Option<&'static str> {
-    let start = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).trim_ascii_start();
+/// Reads a regular file with [`decoded`], up to one byte more than the limit.
+pub fn read_decoded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    decoded(open(path)?).take(max_bytes + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Says what a file is, and what to do, if it begins like a format that people mistake for plain text.
+pub fn describe_other_format(bytes: &[u8]) -> Option<&'static str> {
+    let start = bytes.trim_ascii_start();
     let begins_with = |magic: &[u8]| {
         start
             .get(..magic.len())
@@ -51,6 +61,8 @@ pub(crate) fn describe_other_format(bytes: &[u8]) -> Option<&'static str> {
         Some("the file is a web page (HTML), perhaps a login page: log in, and download the file itself")
     } else if begins_with(b"PK\x03\x04") {
         Some("the file is a zip archive or an office document: unpack it, or save it as plain text")
+    } else if matches!(bytes, [_, 0, ..] | [0, ..]) {
+        Some("the file is binary, or UTF-16 without a byte order mark: save it as UTF-8")
     } else {
         None
     }

@@ -160,7 +160,7 @@ impl StartMenu {
     pub fn visible_entries(&self) -> Vec<&MenuEntry> {
         let entries = self.entries_of(self.page);
         match &self.search {
-            Some(query) => search::find(entries, &query.text),
+            Some(query) => search::find(entries, query.text()),
             None => entries,
         }
     }

@@ -539,7 +539,7 @@ impl View {
         let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
         let is_sql_window_empty = self
             .top_window::<SqlWindow>()
-            .is_some_and(|window| window.input.text.is_empty());
+            .is_some_and(|window| window.input.text().is_empty());
         if was_turn && is_sql_window_empty {
             self.windows.pop();
         }

@@ -292,7 +292,7 @@ fn unusable_check_is_a_usage_error_before_the_first_fault() {
 fn unreadable_check_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     std::fs::write(env.path().join("large.sql"), "SELECT 1 WHERE false;\n".repeat(50_000)).unwrap();
-    std::fs::write(env.path().join("wide.sql"), b"\xff\xfeS\0").unwrap();
+    std::fs::write(env.path().join("wide.sql"), b"S\0").unwrap();
     for (file, text) in [
         ("absent.sql", "No such file"),
         ("large.sql", "1 MB at most"),

@@ -249,11 +249,14 @@ fn refusals_of_a_folder_name_their_cause() {
     let dir = folder(&["a.toml"], &one_part("", "'a.toml', 7"));
     assert!(refusal(&dir).contains("each item of `lessons` must be a quoted string, not 7"));
 
-    let utf16: Vec<u8> = "\u{feff}title = 'T'"
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    fs::write(dir.path().join("course.toml"), utf16).unwrap();
+    let course = one_part("", "'a.toml'");
+    let save_as_utf16 = |text: &str| {
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(dir.path().join("course.toml"), bytes).unwrap();
+    };
+    save_as_utf16(&format!("\u{feff}{course}"));
+    assert_eq!(Course::open(dir.path()).unwrap().lessons[0].name, "a");
+    save_as_utf16(&course);
     assert!(refusal(&dir).contains("UTF-16"));
 
     for (from, to) in [("course.toml", "Course.TOML"), ("Course.TOML", "course.toml.txt")] {

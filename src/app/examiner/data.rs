@@ -1,6 +1,5 @@
 //! Evaluates a trial from the database: the audit table with the program's row changes, and the user's `--check`.
 
-use std::io::Read as _;
 use std::path::Path;
 
 use replab_exam::TrialReport;
@@ -25,21 +24,17 @@ const MAX_CHECK_BYTES: u64 = 1 << 20;
 /// Reads the file of `--check`. The error says why it can't be used.
 pub(crate) fn read_check(path: &Path) -> Result<String, UsageError> {
     let refuse = |why: &str| UsageError(format!("can't read {}: {why}", path.display()));
-    let mut bytes = Vec::new();
-    let read = regular_file::open(path).and_then(|file| file.take(MAX_CHECK_BYTES + 1).read_to_end(&mut bytes));
-    read.map_err(|why| refuse(&why.to_string()))?;
+    let bytes = regular_file::read_decoded(path, MAX_CHECK_BYTES).map_err(|why| refuse(&why.to_string()))?;
     if bytes.len() as u64 > MAX_CHECK_BYTES {
         return Err(refuse(
             "--check takes a few queries, 1 MB at most. Use --schema to load a dump",
         ));
     }
 
-    if regular_file::is_utf16(&bytes) {
-        return Err(refuse("it is UTF-16. Save it as UTF-8"));
+    if let Some(why) = regular_file::describe_other_format(&bytes) {
+        return Err(refuse(why));
     }
-
-    let text = String::from_utf8(bytes).map_err(|_| refuse("it is not UTF-8 text. Save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    String::from_utf8(bytes).map_err(|_| refuse("it is not UTF-8 text. Save it as UTF-8"))
 }
 
 impl LabHandle {

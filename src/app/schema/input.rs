@@ -41,20 +41,14 @@ pub(super) fn open(path: &Path) -> io::Result<Content> {
         (start, stream) = peek(MultiGzDecoder::new(stream))?;
     }
 
-    let encoding = match &start[..] {
-        [b'P', b'G', b'D', b'M', b'P', ..] => return Ok(Content::Archive(stream, "custom")),
-        b"toc.dat\0" => return Ok(Content::Archive(stream, "tar")),
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Encoding::Utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Encoding::Utf16(u16::from_be_bytes),
-        _ => Encoding::Bytes,
-    };
-
-    Ok(Content::Sql(Lines {
-        stream,
-        encoding,
-        is_at_start: true,
-        ends_within_line: false,
-    }))
+    Ok(match &start[..] {
+        [b'P', b'G', b'D', b'M', b'P', ..] => Content::Archive(stream, "custom"),
+        b"toc.dat\0" => Content::Archive(stream, "tar"),
+        _ => Content::Sql(Lines {
+            stream: Box::new(BufReader::with_capacity(BUFFER_BYTES, regular_file::decoded(stream))),
+            ends_within_line: false,
+        }),
+    })
 }
 
 /// Reads a tar archive to its end, because pg_restore never returns from one that is cut inside a member.
@@ -77,18 +71,9 @@ fn peek(mut reader: impl Read + Send + 'static) -> io::Result<(Vec<u8>, Stream)>
     Ok((start, Box::new(BufReader::with_capacity(BUFFER_BYTES, whole))))
 }
 
-#[derive(Clone, Copy)]
-enum Encoding {
-    /// UTF-8, or the script's own `client_encoding`.
-    Bytes,
-    Utf16(fn([u8; 2]) -> u16),
-}
-
 /// The lines of a script, with Unix line ends and without a byte order mark.
 pub(super) struct Lines {
     stream: Stream,
-    encoding: Encoding,
-    is_at_start: bool,
     /// Whether the last line that was read has no line break in the file.
     pub ends_within_line: bool,
 }
@@ -99,16 +84,11 @@ impl Lines {
         let start = text.len();
         loop {
             let before = text.len();
-            match self.encoding {
-                Encoding::Bytes => {
-                    self.stream.by_ref().take(BUFFER_BYTES as u64).read_until(b'\n', text)?;
-                }
-                Encoding::Utf16(unit) => self.append_utf16_character(unit, text)?,
-            }
-
+            self.stream.by_ref().take(BUFFER_BYTES as u64).read_until(b'\n', text)?;
             if text[before..].contains(&0) {
                 return Err(io::Error::other(
-                    "it is neither SQL nor a pg_dump archive. Write one with: pg_dump --file schema.sql",
+                    "it is neither SQL nor a pg_dump archive, or it is UTF-16 without a byte order mark. Write one with: \
+                     pg_dump --file schema.sql",
                 ));
             }
 
@@ -135,30 +115,6 @@ impl Lines {
         }
 
         text.push(b'\n');
-
-        let byte_order_mark = "\u{feff}".as_bytes();
-        if self.is_at_start && text[start..].starts_with(byte_order_mark) {
-            text.drain(start..start + byte_order_mark.len());
-        }
-        self.is_at_start = false;
         Ok(true)
-    }
-
-    /// Appends nothing at the end of the file.
-    fn append_utf16_character(&mut self, unit: fn([u8; 2]) -> u16, text: &mut Vec<u8>) -> io::Result<()> {
-        if self.stream.fill_buf()?.is_empty() {
-            return Ok(());
-        }
-
-        let units = std::iter::from_fn(|| {
-            let mut pair = [0; 2];
-            self.stream.read_exact(&mut pair).ok().map(|()| unit(pair))
-        });
-        let Some(Ok(character)) = char::decode_utf16(units).next() else {
-            return Err(io::Error::other("it is not valid UTF-16"));
-        };
-
-        text.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
-        Ok(())
     }
 }

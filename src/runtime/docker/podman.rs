@@ -41,7 +41,7 @@ pub fn how_to_use_podman() -> Option<String> {
         return Some(format!("to use Podman: {export}"));
     }
 
-    let is_installed = env::split_paths(&env::var_os("PATH")?).any(|dir| dir.join("podman").is_file());
+    let is_installed = which::which("podman").is_ok();
     is_installed.then(|| format!("to use Podman: systemctl --user enable --now podman.socket && {export}"))
 }
 

@@ -14,6 +14,7 @@ use replab_model::NodeName;
 use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, runtime_error};
@@ -285,28 +286,14 @@ pub(super) fn create_private_dir(path: &Path, account: &OsUser) -> io::Result<()
 
 /// Writes a file atomically. A link in its place is replaced, never followed.
 pub(super) fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser>) -> io::Result<()> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let temporary = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)?;
-
-    let mut fill_and_rename = || {
-        file.set_permissions(Permissions::from_mode(mode))?;
-        if let Some(account) = account {
-            account.chown(&file)?;
-        }
-        file.write_all(text)?;
-        fs::rename(&temporary, path)
-    };
-
-    let written = fill_and_rename();
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
+    let mut file = NamedTempFile::new_in(path.with_file_name("."))?;
+    file.as_file().set_permissions(Permissions::from_mode(mode))?;
+    if let Some(account) = account {
+        account.chown(file.as_file())?;
     }
-    written
+    file.write_all(text)?;
+    file.persist(path)?;
+    Ok(())
 }
 
 /// Removes a directory that has a `lab.json`. That file goes last, so that an interrupted removal can be repeated.

@@ -53,6 +53,11 @@ pub enum Key {
     PageUp,
     PageDown,
     F4,
+    /// The keys that edit a line by words. Each terminal has its own, with Ctrl or with Alt.
+    WordLeft,
+    WordRight,
+    WordBackspace,
+    WordDelete,
     /// One with a modifier that means nothing here: Alt-k is not k.
     Other,
 }
@@ -205,12 +210,23 @@ pub fn from_event(event: &Event) -> Option<KeyInput> {
 fn from_key_event(event: &KeyEvent) -> Option<Key> {
     let ctrl = event.modifiers.contains(KeyModifiers::CONTROL);
     let shift = event.modifiers.contains(KeyModifiers::SHIFT);
-    let unused_modifiers = KeyModifiers::ALT | KeyModifiers::SUPER | KeyModifiers::HYPER | KeyModifiers::META;
+    let alt = event.modifiers.contains(KeyModifiers::ALT);
+    let unused_modifiers = KeyModifiers::SUPER | KeyModifiers::HYPER | KeyModifiers::META;
     if event.modifiers.intersects(unused_modifiers) {
         return Some(Key::Other);
     }
 
     let key = match event.code {
+        KeyCode::Left if ctrl || alt => Key::WordLeft,
+        KeyCode::Right if ctrl || alt => Key::WordRight,
+        KeyCode::Backspace if ctrl || alt => Key::WordBackspace,
+        KeyCode::Delete if ctrl || alt => Key::WordDelete,
+        KeyCode::Char('b') if alt => Key::WordLeft,
+        KeyCode::Char('f') if alt => Key::WordRight,
+        KeyCode::Char('d') if alt => Key::WordDelete,
+        _ if alt => Key::Other,
+        // Some terminals send this for Backspace.
+        KeyCode::Char('h') if ctrl => Key::Backspace,
         KeyCode::Char(c) if ctrl => Key::Ctrl(c.to_ascii_lowercase()),
         KeyCode::Char(c) if shift => Key::Char(c.to_ascii_uppercase()),
         KeyCode::Char(c) => Key::Char(c),

@@ -68,9 +68,9 @@ impl StartMenu {
         let first_digit = self.first_digit.take();
         self.layout_hint = None;
         if let Some(search) = &mut self.search {
-            let query_before = search.text.clone();
+            let query_before = search.text().to_owned();
             if search.key(key) {
-                if search.text != query_before {
+                if search.text() != query_before {
                     self.selected = 0;
                 }
                 return None;

@@ -54,7 +54,7 @@ impl CommandWindow {
 
         let draft = match self.recalled.take() {
             Some((_, draft)) => draft,
-            None => self.input.text.clone(),
+            None => self.input.text().to_owned(),
         };
         self.input = InputLine::with_text(view.commands.get(view.commands.len() - back).unwrap_or(&draft));
         self.recalled = (back > 0).then_some((back, draft));
@@ -62,14 +62,14 @@ impl CommandWindow {
 
     /// Runs the command. One that can't run now stays, with the reason.
     fn submit_command(&self, model: Model, view: &mut View) -> WindowOutcome {
-        if let Some(directory) = parse_eject_directory(&self.input.text) {
+        if let Some(directory) = parse_eject_directory(self.input.text()) {
             return WindowOutcome::Close(Some(Intent::Eject(directory.to_owned())));
         }
-        if let Some(address) = parse_share_argument(&self.input.text) {
+        if let Some(address) = parse_share_argument(self.input.text()) {
             return WindowOutcome::Close(Some(Intent::Share(address.to_owned())));
         }
 
-        match self.input.text.parse::<Command>() {
+        match self.input.text().parse::<Command>() {
             Ok(command) => match view.submit(model, command) {
                 Ok(intent) => WindowOutcome::Close(intent),
                 Err(_) => WindowOutcome::Stay(None),
@@ -85,7 +85,7 @@ impl Window for CommandWindow {
     }
 
     fn group(&self, lab: &Lab) -> Option<usize> {
-        group_named_by(lab, &self.input.text.parse().ok()?)
+        group_named_by(lab, &self.input.text().parse().ok()?)
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
@@ -94,8 +94,8 @@ impl Window for CommandWindow {
         let inner = draw_window_frame(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
 
-        let list = completions(model, &self.input.text);
-        let feedback = validation_message(&self.input.text, !list.is_empty(), model, theme);
+        let list = completions(model, self.input.text());
+        let feedback = validation_message(self.input.text(), !list.is_empty(), model, theme);
         let rest = widgets::lines(
             buf,
             widgets::skip_top_rows(inner, 1),
@@ -121,7 +121,7 @@ impl Window for CommandWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let list = completions(model, &self.input.text);
+        let list = completions(model, self.input.text());
         self.selected = self.selected.filter(|p| *p < list.len());
         let back = self.recalled.as_ref().map_or(0, |(back, _)| *back);
 
@@ -137,16 +137,16 @@ impl Window for CommandWindow {
                 }
             }
             Key::Enter => {
-                *self = Self::with_text(self.selected.map_or(&self.input.text, |p| &list[p].text));
+                *self = Self::with_text(self.selected.map_or(self.input.text(), |p| &list[p].text));
                 let outcome = self.submit_command(model, view);
-                let text = self.input.text.trim();
+                let text = self.input.text().trim();
                 if matches!(outcome, WindowOutcome::Close(_)) {
                     view.commands.retain(|earlier| earlier != text);
                     view.commands.push(text.to_owned());
                 }
                 return outcome;
             }
-            Key::Backspace if self.input.text.is_empty() => return WindowOutcome::Close(None),
+            Key::Backspace if self.input.text().is_empty() => return WindowOutcome::Close(None),
             _ if self.input.key(key) => {
                 self.selected = None;
                 self.recalled = None;

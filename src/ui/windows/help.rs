@@ -87,7 +87,7 @@ impl HelpWindow {
         match &view.past {
             Some(past) => self.time_travel_entries(past),
             // On the start screen there is no lab yet in which a key could act: only a search finds those keys.
-            None if model.nodes.is_empty() && self.filter.text.is_empty() => start_screen_entries(),
+            None if model.nodes.is_empty() && self.filter.text().is_empty() => start_screen_entries(),
             None => self.live_entries(model, view),
         }
     }
@@ -104,7 +104,7 @@ impl HelpWindow {
         };
 
         let mut entries = Vec::new();
-        if self.filter.text.is_empty() {
+        if self.filter.text().is_empty() {
             entries.extend(
                 main_keys(model)
                     .into_iter()
@@ -147,7 +147,7 @@ impl Window for HelpWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let filter = &self.filter;
-        let searching = !filter.text.is_empty();
+        let searching = !filter.text().is_empty();
         let (title, other) = if searching {
             ("Keys, commands and glossary", "keys or terms")
         } else if self.shows_glossary {
@@ -167,7 +167,7 @@ impl Window for HelpWindow {
         let inner = draw_window_frame(buf, size, &title, &foot, theme);
         filter.draw(buf, inner, "search: ", theme);
 
-        let query = filter.text.to_lowercase();
+        let query = filter.text().to_lowercase();
         let width = usize::from(inner.width);
         let mut lines = Vec::new();
 
@@ -214,7 +214,7 @@ impl Window for HelpWindow {
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
             Key::Enter => return WindowOutcome::Close(None),
-            Key::Char('?') if self.filter.text.is_empty() => return WindowOutcome::Close(None),
+            Key::Char('?') if self.filter.text().is_empty() => return WindowOutcome::Close(None),
             Key::Tab | Key::BackTab => {
                 *self = Self {
                     shows_glossary: !self.shows_glossary,

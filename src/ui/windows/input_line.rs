@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Span;
+use tui_input::{Input, InputRequest};
 
 use crate::input::keys::Key;
 use crate::text::prose;
@@ -12,62 +13,69 @@ use crate::theme::Theme;
 use crate::widgets;
 
 /// A line of text being typed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InputLine {
-    pub text: String,
-    /// The cursor, as a byte offset at a character's boundary.
-    pub cursor: usize,
+#[derive(Clone, Debug, Default)]
+pub struct InputLine(Input);
+
+impl PartialEq for InputLine {
+    fn eq(&self, other: &Self) -> bool {
+        self.text() == other.text() && self.0.cursor() == other.0.cursor()
+    }
 }
+
+impl Eq for InputLine {}
 
 impl InputLine {
     /// With this text, the cursor at its end.
     pub fn with_text(text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self {
-            cursor: text.len(),
-            text,
-        }
+        Self(Input::new(text.into()))
+    }
+
+    pub fn text(&self) -> &str {
+        self.0.value()
+    }
+
+    /// The text before the cursor, and the rest.
+    fn split_at_cursor(&self) -> (&str, &str) {
+        let text = self.text();
+        let cursor = text.char_indices().nth(self.0.cursor());
+        text.split_at(cursor.map_or(text.len(), |(at, _)| at))
     }
 
     /// Inserts at most 10,000 characters; control characters become blanks.
     pub fn insert(&mut self, text: &str) {
-        for c in text.chars().take(10_000) {
-            let c = if c.is_control() { ' ' } else { c };
-            self.text.insert(self.cursor, c);
-            self.cursor += c.len_utf8();
-        }
+        let inserted: String = text.chars().take(10_000).collect();
+        let (before, after) = self.split_at_cursor();
+        let start = format!("{before}{}", inserted.replace(char::is_control, " "));
+        self.0 = Input::new(format!("{start}{after}")).with_cursor(start.chars().count());
     }
 
-    /// Edits the line; returns false for a key that edits nothing.
+    /// Edits the line as readline does; returns false for a key that edits nothing.
     pub(crate) fn key(&mut self, key: Key) -> bool {
-        let (before, after) = self.text.split_at(self.cursor);
-        let previous_char = self.cursor - before.chars().next_back().map_or(0, char::len_utf8);
-        let next_char = self.cursor + after.chars().next().map_or(0, char::len_utf8);
-
-        match key {
-            Key::Char(c) => self.insert(c.encode_utf8(&mut [0; 4])),
-            Key::Backspace => self.erase_to_cursor(previous_char),
-            Key::Ctrl('w') => self.erase_to_cursor(before.trim_end().rfind(' ').map_or(0, |i| i + 1)),
-            Key::Delete => self.text.replace_range(self.cursor..next_char, ""),
-            Key::Left => self.cursor = previous_char,
-            Key::Right => self.cursor = next_char,
-            Key::Home | Key::Ctrl('a') => self.cursor = 0,
-            Key::End | Key::Ctrl('e') => self.cursor = self.text.len(),
-            Key::Ctrl('u') => *self = Self::default(),
+        let request = match key {
+            Key::Char(c) if c.is_control() => InputRequest::InsertChar(' '),
+            Key::Char(c) => InputRequest::InsertChar(c),
+            Key::Left | Key::Ctrl('b') => InputRequest::GoToPrevChar,
+            Key::Right | Key::Ctrl('f') => InputRequest::GoToNextChar,
+            Key::WordLeft => InputRequest::GoToPrevWord,
+            Key::WordRight => InputRequest::GoToNextWord,
+            Key::Home | Key::Ctrl('a') => InputRequest::GoToStart,
+            Key::End | Key::Ctrl('e') => InputRequest::GoToEnd,
+            Key::Backspace => InputRequest::DeletePrevChar,
+            Key::Delete | Key::Ctrl('d') => InputRequest::DeleteNextChar,
+            Key::WordBackspace | Key::Ctrl('w') => InputRequest::DeletePrevWord,
+            Key::WordDelete => InputRequest::DeleteNextWord,
+            Key::Ctrl('k') => InputRequest::DeleteTillEnd,
+            Key::Ctrl('u') => InputRequest::DeleteLine,
+            Key::Ctrl('y') => InputRequest::Yank,
             _ => return false,
-        }
+        };
+        self.0.handle(request);
         true
-    }
-
-    /// Removes what is between this offset and the cursor.
-    fn erase_to_cursor(&mut self, from: usize) {
-        self.text.replace_range(from..self.cursor, "");
-        self.cursor = from;
     }
 
     /// Draws the prompt and then the text, with the cursor.
     pub(crate) fn draw(&self, buf: &mut Buffer, area: Rect, prompt: &str, theme: &Theme) {
-        let (before, after) = self.text.split_at(self.cursor);
+        let (before, after) = self.split_at_cursor();
         let available = usize::from(area.width).saturating_sub(prose::width(prompt) + 2);
         let mut rest = after.chars();
         let under_cursor = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
@@ -82,5 +90,43 @@ impl InputLine {
                 rest.as_str()
             ],
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
+
+    use super::*;
+    use crate::input::keys::{KeyInput, from_event};
+
+    #[test]
+    fn the_keys_that_terminals_send_edit_the_line() {
+        use KeyCode::{Backspace, Char, Delete, Home, Left, Right};
+        let ctrl = |code| KeyEvent::new(code, KeyModifiers::CONTROL);
+        let alt = |code| KeyEvent::new(code, KeyModifiers::ALT);
+
+        for (keys, expected) in [
+            (vec![ctrl(Char('h'))], "one zwö thre|"),
+            (vec![ctrl(Left)], "one zwö |three"),
+            (vec![alt(Left), alt(Char('b'))], "one |zwö three"),
+            (vec![Home.into(), ctrl(Right), alt(Char('f'))], "one zwö |three"),
+            (vec![alt(Backspace)], "one zwö |"),
+            (vec![Home.into(), ctrl(Delete), alt(Char('d'))], "|three"),
+            (
+                vec![ctrl(Left), ctrl(Char('k')), Home.into(), ctrl(Char('y'))],
+                "three|one zwö ",
+            ),
+            (vec![alt(Char('k'))], "one zwö three|"),
+        ] {
+            let mut line = InputLine::with_text("one zwö three");
+            for event in keys {
+                if let Some(KeyInput::Key(key)) = from_event(&Event::Key(event)) {
+                    line.key(key);
+                }
+            }
+            line.insert("|");
+            assert_eq!(line.text(), expected);
+        }
     }
 }

@@ -52,18 +52,18 @@ impl Window for LogsWindow {
 
         if self.typing {
             filter.draw(buf, inner, "/", theme);
-        } else if !filter.text.is_empty() {
-            widgets::line(buf, inner, Line::styled(format!("/{}", filter.text), theme.key));
+        } else if !filter.text().is_empty() {
+            widgets::line(buf, inner, Line::styled(format!("/{}", filter.text()), theme.key));
         }
 
-        let has_filter_row = self.typing || !filter.text.is_empty();
+        let has_filter_row = self.typing || !filter.text().is_empty();
         let body = if has_filter_row {
             widgets::skip_top_rows(inner, 1)
         } else {
             inner
         };
 
-        let query = filter.text.to_lowercase();
+        let query = filter.text().to_lowercase();
         let contains_query = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
         let matches = |l: &&LogEntry| contains_query(&l.line.text) || contains_query(&l.line.severity);
         let total = node.logs.iter().filter(matches).count();
@@ -117,7 +117,7 @@ impl Window for LogsWindow {
     }
 
     fn handles_esc(&self) -> bool {
-        self.typing || !self.filter.text.is_empty()
+        self.typing || !self.filter.text().is_empty()
     }
 }
 

@@ -103,7 +103,7 @@ impl Window for SqlWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let text = self.input.text.trim().to_owned();
+        let text = self.input.text().trim().to_owned();
         match key {
             Key::Enter if !text.is_empty() => {
                 view.statements.retain(|earlier| *earlier != text);

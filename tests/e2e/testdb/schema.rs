@@ -131,7 +131,7 @@ fn file_without_sql_gets_a_warning() {
 fn unreadable_file_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     write(&env, "picture.sql", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
-    write(&env, "cut.sql", b"\xff\xfeS\0E");
+    write(&env, "no-bom.sql", utf16(DUMP, u16::to_le_bytes));
     write(&env, "cut.sql.gz", b"\x1f\x8b\x08");
     write(&env, "cycle.sql", "\n\\ir cycle.sql\n");
     write(&env, "parent.sql", "SELECT 1;\n\\i absent.sql\n");
@@ -143,7 +143,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     for (file, message) in [
         ("absent.sql", "can't read absent.sql"),
         ("picture.sql", "neither SQL nor a pg_dump archive"),
-        ("cut.sql", "not valid UTF-16"),
+        ("no-bom.sql", "UTF-16 without a byte order mark"),
         ("cut.sql.gz", "can't read cut.sql.gz: the file ends early"),
         ("short.sql", "short.sql:10: the file ends early"),
         ("grant.sql", "grant.sql:12: the file ends early"),
@@ -182,7 +182,6 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
             format!("\u{feff}{}", DUMP.replace('\n', "\r\n")).into_bytes(),
         ),
         ("big-endian.sql", utf16(&format!("\u{feff}{DUMP}"), u16::to_be_bytes)),
-        ("no-bom.sql", utf16(DUMP, u16::to_le_bytes)),
         ("latin1.sql", latin1),
         ("dump.sql.gz", gzip.finish().unwrap()),
         ("large.sql", format!("{rows}{DUMP}").into_bytes()),

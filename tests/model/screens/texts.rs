@@ -147,8 +147,7 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
     press(&mut view, &model, Key::Char(':'));
     assert_eq!(view.handle_input(&model, KeyInput::Burst("kill p\n".into())), None);
     assert_eq!(
-        view.top_window()
-            .map(|window: &CommandWindow| window.input.text.as_str()),
+        view.top_window().map(|window: &CommandWindow| window.input.text()),
         Some("kill p")
     );
 

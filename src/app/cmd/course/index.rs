@@ -1,5 +1,6 @@
 //! The first page of a course: the core path, and the lessons by part.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use replab_model::vocabulary::text::{capitalize, shell_quote_if_needed};
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::Scenario;
@@ -64,11 +65,8 @@ impl IndexEntry<'_> {
 
 /// The address of a file next to the page.
 pub(super) fn relative_url(file_name: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'-' | b'.' | b'_' | b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    format!("./{}", file_name.bytes().map(encode).collect::<String>())
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    format!("./{}", utf8_percent_encode(file_name, ESCAPED))
 }
 
 /// The entries in the order in which the index first lists them: the core path, and then the other lessons.
