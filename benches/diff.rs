@@ -11,7 +11,6 @@ use replab::app::session::{LabSession, TICK};
 use replab_model::cluster::command::{Command, CommandOrigin, Rate};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::{LabStage, Model};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
@@ -60,7 +59,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         },
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
     };
     let key = TemplateKey::load_or_create(dir.path())?;
     let mut lab =

@@ -16,7 +16,6 @@ use replab::app::session::{LabSession, TICK};
 use replab_model::cluster::command::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::{LabStage, Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
@@ -196,7 +195,7 @@ impl Fixture {
             read_only: false,
             readers: None,
             disk_floor: 0,
-            rules: Rules::default(),
+            old_rules: None,
             writer: WriterPlan {
                 clients: 4,
                 rate: Rate::PerSecond(400),

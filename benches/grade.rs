@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use replab_model::Stamp;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::HandIn;
-use replab_recording::messages;
 use replab_scenario::{StudentCopy, parse};
 
 use crate::common::long::LoopedRecording;
@@ -170,7 +169,7 @@ fn student_messages(case: &Case, dir: &Path) -> Run<Vec<(Stamp, Msg)>> {
     }
 
     let bytes = fs::read(&recording)?;
-    let looped = LoopedRecording::of(messages(&bytes).collect())?;
+    let looped = LoopedRecording::of(crate::recordings::messages(&bytes).collect())?;
     let mut all: Vec<(Stamp, Msg)> = looped.until(case.seconds * 1_000_000).collect();
     let position = all.len() / 10;
     let at = all[position].0;

@@ -10,8 +10,8 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use replab::app::recorder::{Recorder, RecordingTarget};
-use replab_model::{Lab, Stamp, update};
-use replab_recording::{Header, RecordingPlayer, messages};
+use replab_model::{Lab, Stamp};
+use replab_recording::{FORMAT, Header, RecordingPlayer};
 
 use crate::common::long::LoopedRecording;
 use crate::common::{Bench, Goal, Run, Spread, ms, processes, program};
@@ -92,15 +92,14 @@ fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
 fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
     let began = Instant::now();
     let header = Header {
-        replab_recording: 1,
+        replab_recording: FORMAT,
         lab: "long".into(),
         ..Header::default()
     };
     let mut recorder = Recorder::start(&RecordingTarget::File(path.to_owned()), header)?;
     let mut model = Lab::default();
     for (at, msg) in long.until(until_us) {
-        recorder.record(&model, at, &msg);
-        update(&mut model, at, msg);
+        recorder.record_and_apply(&mut model, at, msg);
     }
 
     recorder.flush();
@@ -138,7 +137,7 @@ fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
         &format!("{rate} writes/s"),
         &format!("{seconds} s recorded, {} bytes", bytes.len()),
     );
-    LoopedRecording::of(messages(&bytes).collect())
+    LoopedRecording::of(crate::recordings::messages(&bytes).collect())
 }
 
 /// Bytes of memory this process has.

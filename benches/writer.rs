@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan as Wanted};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::{Stamp, update};
 use replab_workload::{WriterConfig, Writers, spawn_write_event_forwarder};
 use tokio::sync::{mpsc, watch};
@@ -163,7 +162,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     let opening = LabConfig {
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
         lab: "00000000".to_owned(),
         runtime: "process".to_owned(),
         source: String::new(),

@@ -94,12 +94,9 @@ pub fn main() -> ExitCode {
     code.into()
 }
 
-/// An option without effect only gets a warning, because released scripts may pass it.
 fn parse_command_line() -> Result<Cli, clap::Error> {
     let matches = crate::cli::build_clap_command().try_get_matches()?;
-    if let Some(warning) = crate::cli::unused_options_warning(&matches) {
-        let _ = print::print_message(&warning);
-    }
+    crate::cli::refuse_unused_options(&matches)?;
     Cli::from_arg_matches(&matches)
 }
 
@@ -232,18 +229,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Status { lab } => cmd::status::run(common, lab.as_deref()).await,
         CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
         CliCommand::Testdb(args) => testdb::run(common, args).await,
-        CliCommand::Run {
-            fresh: true,
-            standbys,
-            topology,
-            argv,
-            ..
-        } => {
-            let topology = resolve_topology(topology.as_deref(), standbys)?;
-            let spec = LabSpec::for_program(topology, Purpose::Program(argv));
-            open_lab_then_start_screen(common, spec, &RunMode::silent()).await
-        }
-        CliCommand::Run { lab, argv, .. } => run::run(common, lab.as_deref(), &argv).await,
+        CliCommand::Run { lab, argv } => run::run(common, lab.as_deref(), &argv).await,
         CliCommand::Psql { node, lab, arguments } => run::run_psql(lab.as_deref(), node.as_deref(), &arguments).await,
         CliCommand::Shell(args) => cmd::shell::run(common, args).await,
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
@@ -496,16 +482,13 @@ impl Launch<'_> {
 
         let context = Arc::clone(&session.context);
         let run_lab = async {
-            // An exam, a program or a test replaces `shutdown`, so that the lab ends with it.
+            // An exam or a test replaces `shutdown`, so that the lab ends with it.
             match (spec.purpose, spec.topology.primary()) {
                 (Purpose::Chaos(options), _) => {
-                    let code = chaos::play(session, &options, mode, &mut shutdown).await?;
+                    let code = Box::pin(chaos::play(session, &options, mode, &mut shutdown)).await?;
                     return Ok((code, NextScreen::Nothing));
                 }
                 (Purpose::Exam(exam), _) => shutdown = exam.spawn_trials(session.lab_handle(), shutdown),
-                (Purpose::Program(argv), Some(primary)) => {
-                    shutdown = run::run_program_until_exit(argv, info.lab, primary.clone(), shutdown);
-                }
                 (Purpose::Test(test), Some(primary)) => {
                     shutdown = test.start(session.context.clone(), &info, primary.clone(), shutdown);
                 }

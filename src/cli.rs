@@ -29,7 +29,7 @@ pub use errors::{EarlyExit, UsageError};
 pub use exam::{ExamArgs, ExamLimits};
 pub use export::ExportArgs;
 pub use global_options::{GlobalOptions, RelaysChoice, RuntimeChoice, ThemeChoice};
-pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
+pub use help::{build_clap_command, lab_commands_help, refuse_unused_options};
 pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs, parse_student_name};
 pub use shell::ShellArgs;
 pub use testdb::TestdbArgs;
@@ -57,7 +57,7 @@ pub enum CliCommand {
         /// A lesson number, name or file.
         lesson: String,
         /// Which solution replab plays or shows, if the exercise has several.
-        #[arg(long, alias = "way", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
+        #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
         solution: u32,
         /// Picks a drill's cause: the same seed gives the same one. Default: one that you haven't seen; with
         /// --headless, 1.
@@ -210,21 +210,6 @@ pub enum CliCommand {
     ///
     /// Sets DATABASE_URL and the PG* variables, and afterwards reports the lab's events.
     Run {
-        /// Start a temporary cluster for the program, and remove it afterwards. Superseded by `testdb`.
-        #[arg(long, hide = true, conflicts_with = "lab")]
-        fresh: bool,
-        /// Number of standbys in the temporary cluster (0 to 16).
-        #[arg(long, hide = true, value_name = "N", requires = "fresh", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=16))]
-        standbys: u32,
-        /// The temporary cluster: a topology file, or abroad, regions or zones.
-        #[arg(
-            long,
-            hide = true,
-            value_name = "FILE",
-            requires = "fresh",
-            conflicts_with = "standbys"
-        )]
-        topology: Option<PathBuf>,
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]
         lab: Option<String>,

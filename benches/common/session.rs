@@ -7,7 +7,6 @@ use replab::app::session::LabSession;
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::{Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_runtime::process::{ProcessRuntime, Programs};
@@ -46,7 +45,7 @@ pub fn open(
         read_only: false,
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
         writer,
     };
     LabSession::open(runtime, key, config, None).map_err(|why| BenchError::from(why.to_string()))

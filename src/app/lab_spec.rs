@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::work::readers::ReaderPlan;
 use replab_model::lessons::script::Script;
 use replab_runtime::hash::{FNV_BASIS, fnv};
@@ -35,9 +34,7 @@ pub(super) enum Purpose {
     /// A sandbox or a lesson.
     Learning,
     Chaos(chaos::ChaosOptions),
-    /// The lab serves this program alone and ends with it.
-    Program(Vec<String>),
-    /// Like [`Self::Program`], with a test database.
+    /// The lab is the database of this test run, and ends with it.
     Test(Box<testdb::TestRun>),
     /// The lab serves one exam and ends with it.
     Exam(Box<exam::Exam>),
@@ -165,7 +162,7 @@ impl LabSpec {
             writer: self.writer.clone(),
             readers: self.readers.clone(),
             disk_floor: common.disk_floor,
-            rules: Rules::default(),
+            old_rules: None,
         }
     }
 }

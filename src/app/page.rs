@@ -77,15 +77,17 @@ pub(super) fn render_player_fragment(
     let mut lab = Lab::default();
     let mut before = Lab::default();
     let mut tick = Stamp(0);
-    for (at, msg) in replab_recording::messages(&bytes[..index.valid_len]) {
-        while tick <= at {
+    for entry in replab_recording::entries(&bytes[..index.valid_len]) {
+        while tick <= entry.at {
             lab.advance_clock(tick);
             capture.capture_frame_unless_paused(&lab);
             tick = Stamp(tick.0 + frame_ms * 1_000);
         }
-        update(&mut lab, at, msg.clone());
-        capture.handle_lab_change(&lab, || as_seen_by_a_reader(before.clone(), at, msg.clone()));
-        update(&mut before, at, msg);
+        entry.clone().apply_to(&mut lab);
+        capture.handle_lab_change(&lab, || {
+            as_seen_by_a_reader(before.clone(), entry.at, entry.msg.clone())
+        });
+        entry.apply_to(&mut before);
     }
 
     let (pause_points, animation) = capture.finish(&lab);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
 use replab_model::cluster::messages::{LabConfig, Msg};
-use replab_model::{Lab, Stamp};
+use replab_model::{Applied, Lab, Stamp, apply};
 use replab_recording::{ChainLink, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header};
 use replab_scenario::regular_file;
 
@@ -177,8 +177,19 @@ impl Recorder {
         self.earlier_file.is_none().then(|| self.path.clone())
     }
 
-    /// Records a message. Must be called before the message is applied to the lab.
-    pub fn record(&mut self, before: &Lab, at: Stamp, msg: &Msg) {
+    /// Applies a message to the lab, and records it with the lab's decisions.
+    pub fn record_and_apply(&mut self, lab: &mut Lab, at: Stamp, msg: Msg) -> Applied {
+        self.record_message(lab, at, &msg);
+        let applied = apply(lab, at, msg, None);
+        match self.chunk.push_decisions(&applied.decisions) {
+            Ok(()) if self.chunk.is_full() => self.flush(),
+            Ok(()) => {}
+            Err(error) => self.stop_recording_early(error.to_string()),
+        }
+        applied
+    }
+
+    fn record_message(&mut self, before: &Lab, at: Stamp, msg: &Msg) {
         if self.ended.is_some() {
             return;
         }
@@ -188,10 +199,8 @@ impl Recorder {
             self.index.start_chunk(before);
         }
 
-        match self.chunk.push_and_check_full(at, msg) {
-            Ok(true) => self.flush(),
-            Ok(false) => {}
-            Err(error) => self.stop_recording_early(io::Error::from(error).to_string()),
+        if let Err(error) = self.chunk.push(at, msg) {
+            self.stop_recording_early(error.to_string());
         }
     }
 
@@ -398,8 +407,7 @@ mod tests {
         let mut lab = Lab::default();
         for tenth in 0..200 {
             let at = Stamp(tenth * 100_000);
-            recorder.record(&lab, at, &Msg::Tick);
-            replab_model::update(&mut lab, at, Msg::Tick);
+            recorder.record_and_apply(&mut lab, at, Msg::Tick);
         }
 
         recorder.flush();
@@ -454,7 +462,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.replab");
         let mut recorder = Recorder::start(&RecordingTarget::File(path.clone()), header("a")).unwrap();
-        recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(0), Msg::Tick);
         recorder.flush();
         assert!(
             RecordingIndex::load(&fs::read(&path).unwrap())
@@ -473,7 +481,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.replab");
         let mut recorder = Recorder::start(&RecordingTarget::File(path.clone()), header("a")).unwrap();
-        recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(0), Msg::Tick);
         recorder.flush();
         recorder.stop_recording_early("the disk was full".to_owned());
         let before = fs::read(&path).unwrap();
@@ -491,14 +499,14 @@ mod tests {
         recorder = Recorder::start(&RecordingTarget::Recent(dir.path().to_owned()), header("a"));
         let mut recorder = recorder.unwrap();
         recorder.limit = recorder.written;
-        recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
-        recorder.record(&Lab::default(), Stamp(3_000_000), &Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(0), Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(3_000_000), Msg::Tick);
         assert!(
             recorder.ended.as_ref().is_some_and(|why| why.contains("reached")),
             "{:?}",
             recorder.ended
         );
-        recorder.record(&Lab::default(), Stamp(6_000_000), &Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(6_000_000), Msg::Tick);
         recorder.flush();
         let path = recorder.path.clone();
         assert_eq!(recorder.finish(), None, "--record was not given");
@@ -518,7 +526,7 @@ mod tests {
             let mut recorder = Recorder::start(&target, header("a")).unwrap();
             let writable = std::mem::replace(&mut recorder.file, File::open(&path).unwrap());
             for at in 0..3 {
-                recorder.record(&Lab::default(), Stamp(at), &Msg::Tick);
+                recorder.record_and_apply(&mut Lab::default(), Stamp(at), Msg::Tick);
                 recorder.flush();
                 assert!(recorder.hand_in_error().is_some());
             }
@@ -549,7 +557,7 @@ mod tests {
 
         // As a full disk would: nothing more can be written.
         recorder.file = File::open("/dev/full").unwrap();
-        recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
+        recorder.record_and_apply(&mut Lab::default(), Stamp(0), Msg::Tick);
         let message = recorder.finish().unwrap();
         assert!(
             message.contains("ended early") && message.contains(&path.display().to_string()),

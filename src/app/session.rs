@@ -14,7 +14,7 @@ use replab_model::cluster::patroni::Patroni;
 use replab_model::cluster::work::readers::ReadTargets;
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LabStage, NodeName, Stamp, Submitted, submit, update};
+use replab_model::{Lab, LabStage, NodeName, Stamp, Submitted, apply};
 use replab_pg::overload;
 use replab_pg::secret::TemplateKey;
 use replab_pg::sql::{DATABASE, LESSON_ROLE};
@@ -299,25 +299,27 @@ impl LabSession {
         at
     }
 
-    fn record(&mut self, at: Stamp, msg: &Msg) {
-        if let Some(recorder) = &mut self.recorder {
-            recorder.record(&self.lab, at, msg);
-        }
-    }
-
-    fn record_and_apply_message(&mut self, at: Stamp, mut msg: Msg) {
-        self.passwords.mask(&mut msg);
-        self.record(at, &msg);
-
+    /// Applies a message without passwords, and starts its effects. Returns the answer if it is a command.
+    fn apply_masked_message(&mut self, at: Stamp, msg: Msg) -> Option<Submitted> {
         // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
         let is_routine = msg.can_delay_redraw() && msg != Msg::Tick;
-        let effects = update(&mut self.lab, at, msg);
+        let applied = match &mut self.recorder {
+            Some(recorder) => recorder.record_and_apply(&mut self.lab, at, msg),
+            None => apply(&mut self.lab, at, msg, None),
+        };
+
         if self.lab.shared.stage == LabStage::Live
             && let Some(recorder) = &mut self.recorder
         {
             recorder.replace_earlier_file();
         }
-        self.follow_update(effects, is_routine);
+        self.follow_update(applied.effects, is_routine);
+        applied.submitted
+    }
+
+    fn record_and_apply_message(&mut self, at: Stamp, mut msg: Msg) {
+        self.passwords.mask(&mut msg);
+        self.apply_masked_message(at, msg);
     }
 
     /// Starts the effects of an update, and answers those who have waited for it.
@@ -388,9 +390,8 @@ impl LabSession {
         self.classroom.sync_pair(&self.lab);
 
         let at = self.time_of_next_message();
-        self.record(at, &Msg::Command(command.clone(), origin));
-        let (submitted, effects) = submit(&mut self.lab, at, command.clone(), origin);
-        self.follow_update(effects, false);
+        let answer = self.apply_masked_message(at, Msg::Command(command.clone(), origin));
+        let submitted = answer.unwrap_or_else(|| unreachable!("every command is answered"));
 
         if origin != CommandOrigin::Lab && !is_from_exam && submitted.is_ok() {
             self.classroom.record_command(&command);

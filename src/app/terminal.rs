@@ -403,8 +403,8 @@ pub(super) async fn show_recording(
     playhead
         .apply_playback_control(Seek::Play, index, source)
         .map_err(unreadable_recording_error)?;
-    if let Some(why) = &index.damage {
-        screen.view.show_toast(Tone::Bad, why.clone());
+    if let Some(warning) = index.warning() {
+        screen.view.show_toast(Tone::Bad, warning);
     }
 
     loop {

@@ -33,9 +33,6 @@ pub struct ExamArgs {
     /// Leave this column out when rows are compared, such as a version counter; repeatable.
     #[arg(long = "ignore-column", value_name = "[TABLE.]COLUMN", value_delimiter = ',')]
     pub ignored_columns: Vec<String>,
-    /// No longer needed: the exam sees the writes of all functions.
-    #[arg(long = "writes", value_name = "FUNCTION", hide = true)]
-    pub functions: Vec<String>,
     /// Exit with code 1 if a trial is inconclusive, too. --strict=false allows inconclusive trials.
     #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true")]
     #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true)]

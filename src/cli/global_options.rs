@@ -125,10 +125,8 @@ pub enum RelaysChoice {
     #[default]
     Auto,
     /// In the replab process; if the nodes can't reach it, links can't be cut.
-    #[value(alias = "here")]
     Host,
     /// In a container on the nodes' network.
-    #[value(alias = "beside")]
     Sidecar,
 }
 

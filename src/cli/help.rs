@@ -1,6 +1,7 @@
 //! Help texts: subcommands grouped by purpose, each with the global options that affect it, and the list of lab
 //! commands.
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
 use replab_model::cluster::command::all_command_specs;
@@ -14,6 +15,9 @@ const SELECT: &[&str] = &["runtime", "image", "pg-bin", "postgres"];
 const START: &[&str] = &["relays", "no-fetch", "set", "disk-floor"];
 const SCREEN: &[&str] = &["no-color", "theme", "ascii"];
 const OUTPUT: &[&str] = &["json", "quiet"];
+const QUIET: &[&str] = &["quiet"];
+/// A command that starts no lab or prints nothing already obeys these, so a script may pass them everywhere.
+const HARMLESS: &[&str] = &["quiet", "runtime", "no-fetch"];
 const SESSION: &[&str] = &["record", "share", "join"];
 const CONSENT: &[&str] = &["allow-shell"];
 const COURSE: &[&str] = &["course"];
@@ -49,8 +53,8 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Test your application",
         &[
-            ("testdb", &[SELECT, START, SESSION, &["quiet"]]),
-            ("run", &[&["quiet"]]),
+            ("testdb", &[SELECT, START, SESSION, QUIET]),
+            ("run", &[QUIET]),
             ("env", &[&["json"]]),
             ("exam", &[SELECT, START, SCREEN, OUTPUT, SESSION]),
         ],
@@ -82,10 +86,10 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
                     &["quiet", "theme", "share", "join", "read-only"],
                 ],
             ),
-            ("student-copy", &[&["quiet"]]),
+            ("student-copy", &[COURSE, QUIET]),
             ("grade", &[COURSE, OUTPUT]),
             ("export", &[&["quiet", "theme"]]),
-            ("new", &[&["quiet"]]),
+            ("new", &[QUIET]),
             ("check", &[COURSE, CONSENT, OUTPUT]),
             ("schema", &[]),
         ],
@@ -102,18 +106,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     ),
 ];
 
-/// Subcommands that refuse a global option with an error of their own.
-const REFUSED: [(&str, &str); 7] = [
-    ("replay", "record"),
-    ("class", "record"),
-    ("chaos", "read-only"),
-    ("price", "read-only"),
-    ("exam", "read-only"),
-    ("testdb", "read-only"),
-    ("share", "read-only"),
-];
-
-/// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the
+/// The subcommand as an error names it, and the global options that affect it. Narrower than [`SECTIONS`] where the
 /// arguments matter.
 fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let (name, args) = matches.subcommand()?;
@@ -122,7 +115,6 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
         .flat_map(|(_, rows)| rows)
         .find(|(known, _)| *known == name)?;
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
-        ("run", _) if args.get_flag("fresh") => ("run --fresh", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
         ("list", _) if args.get_flag("recordings") => (name, &[&["json"]]),
         ("list", _) if args.get_flag("progress") => (name, &[COURSE, &["json"]]),
         ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
@@ -132,36 +124,38 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     Some(found)
 }
 
-/// A warning about the global options on the command line that have no effect on the subcommand. None if there are
-/// none, or if an effective `--quiet` hides the warning.
-pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
-    let (subcommand, option_sets) = effective_options(matches)?;
-    let applies = |long: &str| option_sets.iter().any(|set| set.contains(&long));
-    if applies("quiet") && matches.get_flag("quiet") {
-        return None;
-    }
+/// Fails if the command line has global options that would have no effect on the subcommand.
+pub fn refuse_unused_options(matches: &ArgMatches) -> Result<(), clap::Error> {
+    let Some((subcommand, option_sets)) = effective_options(matches) else {
+        return Ok(());
+    };
+    let applies = |long: &str| {
+        option_sets
+            .iter()
+            .chain([&SCREEN, &HARMLESS])
+            .any(|set| set.contains(&long))
+    };
 
     let root = Cli::command();
     let unused: Vec<String> = root
         .get_arguments()
         .filter(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
         .filter_map(Arg::get_long)
-        .filter(|&long| !applies(long) && !REFUSED.contains(&(subcommand, long)))
+        .filter(|&long| !applies(long))
         .map(|long| format!("--{long}"))
         .collect();
     if unused.is_empty() {
-        return None;
+        return Ok(());
     }
 
-    let verb = if unused.len() == 1 { "has" } else { "have" };
-    Some(format!(
-        "warning: {} {verb} no effect on {subcommand}",
+    let text = format!(
+        "{} would have no effect on {subcommand}; `replab help {subcommand}` lists its options\n",
         unused.join(", ")
-    ))
+    );
+    Err(clap::Error::raw(ErrorKind::ArgumentConflict, text))
 }
 
-/// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass
-/// them, but its help shows only those that affect it.
+/// The command line as it is parsed. A subcommand's help shows only the global options that affect it.
 pub fn build_clap_command() -> Command {
     let mut root = Cli::command().mut_args(|arg| {
         // Compose and CI systems pass a variable that isn't set as an empty one.
@@ -253,41 +247,29 @@ mod tests {
             play.contains("--solution") && play.contains("--runtime") && play.contains("sidecar"),
             "{play}"
         );
-        assert!(!play.contains("--way") && !play.contains("beside"), "{play}");
         let check = help(&["help", "check"]);
         assert!(check.contains("--json") && !check.contains("--image"), "{check}");
     }
 
     #[test]
-    fn only_given_options_without_effect_are_reported() {
-        for (args, expected) in [
-            ("--runtime auto check a", Some("--runtime has no effect on check")),
-            ("check a --course b", None),
-            ("list -q", Some("--quiet has no effect on list")),
-            (
-                "run --postgres 15 --set a=b psql",
-                Some("--postgres, --set have no effect on run"),
-            ),
-            (
-                "image list --postgres 17",
-                Some("--postgres has no effect on image list"),
-            ),
-            ("image --postgres 17 build", None),
-            ("run --fresh --postgres 15 psql", None),
-            ("run -- psql --json", None),
-            ("check a -q --ascii", None),
-            ("replay --record a", None),
-            ("man", None),
-            ("--ascii", None),
+    fn only_given_options_without_effect_are_refused() {
+        for (args, is_accepted) in [
+            ("--runtime auto check a", true),
+            ("check a --course b", true),
+            ("list -q", true),
+            ("run --postgres 15 psql", false),
+            ("image list --postgres 17", false),
+            ("image --postgres 17 build", true),
+            ("run -- psql --json", true),
+            ("check a -q --ascii", true),
+            ("check a -q --image b", false),
+            ("man", true),
+            ("--ascii", true),
         ] {
             let matches = build_clap_command()
                 .try_get_matches_from(format!("replab {args}").split(' '))
                 .unwrap();
-            assert_eq!(
-                unused_options_warning(&matches),
-                expected.map(|text| format!("warning: {text}")),
-                "{args}"
-            );
+            assert_eq!(refuse_unused_options(&matches).is_ok(), is_accepted, "{args}");
         }
     }
 

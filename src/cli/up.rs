@@ -19,7 +19,7 @@ pub struct UpArgs {
     #[arg(long, value_name = "N", conflicts_with = "standbys", value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
     /// Number of standbys for each primary (0 to 3).
-    #[arg(long, value_name = "N", alias = "followers", requires = "masters", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=3))]
+    #[arg(long, value_name = "N", requires = "masters", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=3))]
     pub standbys_each: u8,
     /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three
     /// zones in one region).

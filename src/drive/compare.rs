@@ -66,7 +66,7 @@ impl ComparisonRun<'_> {
             label: label.to_owned(),
             values: metrics,
         });
-        self.op.report_progress(Milestone::Compared(self.results.clone())).await;
+        self.op.report_progress(Milestone::Measured(self.results.clone())).await;
         Ok(())
     }
 
@@ -142,7 +142,7 @@ pub(crate) async fn run_comparison(op: &Operation, subject: ComparisonSubject, b
         );
     }
 
-    op.report_progress(Milestone::Compared(comparing.results.clone())).await;
+    op.report_progress(Milestone::Measured(comparing.results.clone())).await;
     *lock_ignoring_poison(&lab.comparison) = Some((subject, bench.clone()));
     let measured = comparing.measure_all_cases().await;
 
@@ -164,7 +164,7 @@ pub(crate) async fn run_comparison(op: &Operation, subject: ComparisonSubject, b
 
     measured?;
     undone?;
-    Ok(OpOutput::Compared(comparing.results))
+    Ok(OpOutput::Measured(comparing.results))
 }
 
 /// Runs each statement in its own transaction, in a separate session whose commits wait for no standby. Returns the

@@ -115,7 +115,7 @@ async fn start_cluster(op: &Operation, topology: &Topology) -> ActionResult {
         platform: Platform {
             direct_links,
             sidecar_reason: lab.runtime.sidecar_reason(),
-            no_freezer: None,
+            ..Platform::default()
         },
     })
 }

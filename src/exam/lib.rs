@@ -170,7 +170,6 @@ pub struct ExamReport {
     /// Why the exam could not start or continue.
     pub error: Option<String>,
     /// The file with everything that the program printed; None if it printed nothing.
-    #[serde(default)]
     pub output: Option<String>,
 }
 

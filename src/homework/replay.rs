@@ -1,4 +1,4 @@
-//! Replays a hand-in's messages. The effects that `update` asks for are dropped.
+//! Replays a hand-in's messages. The effects that the model asks for are dropped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,9 +7,8 @@ use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::{HandIn, Script};
 use replab_model::vocabulary::text::clip_chars;
-use replab_model::{Lab, Stamp, escape_control_chars, update};
-use replab_recording::bounded::{self, ReadError};
-use replab_recording::{Header, PasswordMask, RecordingError};
+use replab_model::{Lab, Stamp, escape_control_chars};
+use replab_recording::{Entry, Header, PasswordMask, ReadError, Reader, RecordingError};
 use sha2::{Digest as _, Sha256};
 
 use crate::pairing::Outline;
@@ -17,11 +16,15 @@ use crate::pairing::Outline;
 /// No more of a file is read: some five hours of a lesson.
 pub const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_MESSAGES: usize = 2_000_000;
-/// Commands and keys take much longer to replay than samples. A student gives a few hundred.
+/// Some four hours of a lesson.
+const MAX_TEXT_BYTES: usize = 256 << 20;
+/// Commands, keys and decisions take much longer to replay than samples. A student causes a few hundred.
 const MAX_INPUTS: usize = 100_000;
 /// More than a valid lesson has.
 const MAX_STEPS: usize = 2_000;
 const MAX_NODES: usize = 128;
+/// Operations that are in progress at once.
+const MAX_OPS: usize = 1_000;
 const NAME_CHARS: usize = 100;
 /// So many messages after the first identify a recording: no two labs have them at the same microseconds.
 const IDENTIFYING_MESSAGES: usize = 32;
@@ -84,9 +87,13 @@ impl ReplayedHandIn {
     }
 }
 
-/// Why the replay refuses a message that could be read.
+/// Why a replay ends early.
 #[derive(Debug, thiserror::Error)]
 enum ReplayError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("from {} on, its replay may differ from what the lab did", .0.format_elapsed())]
+    Drift(Stamp),
     #[error("a recording that was made without --hand-in and --name")]
     PlainRecording,
     #[error("its lesson is not valid")]
@@ -100,16 +107,19 @@ enum ReplayError {
 /// Replays a hand-in up to its first damage. None if it is no recording; the inner error says why a recording is no
 /// hand-in. The limits count messages and bytes, so the result is the same on every machine.
 pub fn replay_hand_in(bytes: &[u8]) -> Option<Result<ReplayedHandIn, String>> {
-    let mut replay = Replay::default();
-    let visit = |line: &[u8], at, msg| replay.apply(line, at, msg);
+    let mut reader = match Reader::new(bytes) {
+        Ok(reader) => reader,
+        Err(RecordingError::Foreign) => return None,
+        Err(newer @ RecordingError::Newer(_)) => return Some(Err(newer.to_string())),
+    };
 
-    match bounded::read_messages(bytes, visit) {
-        Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
-        Ok((_, Some(ReadError::Newer(why)))) if replay.messages == 0 => Some(Err(why.to_string())),
-        Ok((header, error)) => Some(replay.finish(&header, error)),
-        Err(RecordingError::Foreign) => None,
-        Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
-    }
+    let mut replay = Replay::default();
+    Some(match replay.read_all(&mut reader) {
+        Err(why @ (ReplayError::PlainRecording | ReplayError::Read(ReadError::Newer(_)))) if replay.messages == 0 => {
+            Err(why.to_string())
+        }
+        result => replay.finish(&reader.header, result.err().as_ref()),
+    })
 }
 
 #[derive(Default)]
@@ -118,6 +128,7 @@ struct Replay {
     passwords: PasswordMask,
     writer: WriterPlan,
     messages: usize,
+    text_bytes: usize,
     inputs: usize,
     identity: Sha256,
     slept_us: u64,
@@ -127,14 +138,36 @@ struct Replay {
 }
 
 impl Replay {
-    fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), ReplayError> {
-        self.inputs += usize::from(matches!(msg, Msg::Command(..) | Msg::Play(_)));
-        if self.messages >= MAX_MESSAGES || self.inputs > MAX_INPUTS {
+    fn read_all(&mut self, reader: &mut Reader<'_>) -> Result<(), ReplayError> {
+        while reader.read_chunk(|line, entry| self.apply(line, entry))?.is_some() {}
+        Ok(())
+    }
+
+    fn exceeds_limits(&self) -> bool {
+        let nodes: usize = self.lab.groups.iter().map(|group| group.nodes.len()).sum();
+        self.messages >= MAX_MESSAGES
+            || self.text_bytes > MAX_TEXT_BYTES
+            || self.inputs > MAX_INPUTS
+            || nodes > MAX_NODES
+            || self.lab.shared.ops.len() > MAX_OPS
+    }
+
+    fn apply(&mut self, line: &str, entry: Entry) -> Result<(), ReplayError> {
+        let Entry { at, msg, mut decisions } = entry;
+        self.text_bytes += line.len();
+        self.inputs += match &decisions {
+            Some(decisions) if !decisions.is_empty() => decisions.len(),
+            _ => usize::from(matches!(msg, Msg::Command(..) | Msg::Play(_))),
+        };
+        if self.exceeds_limits() {
             return Err(ReplayError::TooLong);
         }
 
         let mut msg = match (msg, self.messages) {
-            (Msg::Open(config), 0) => Msg::Open(Box::new(self.open(*config)?)),
+            (Msg::Open(config), 0) => {
+                decisions.iter_mut().for_each(Vec::clear);
+                Msg::Open(Box::new(self.open(*config)?))
+            }
             (Msg::Open(_), _) | (_, 0) => return Err(ReplayError::OutOfOrder),
             (msg, number) => {
                 if number <= IDENTIFYING_MESSAGES {
@@ -144,7 +177,10 @@ impl Replay {
             }
         };
 
-        self.passwords.mask(&mut msg);
+        // A lab that records its decisions has masked the passwords itself.
+        if decisions.is_none() {
+            self.passwords.mask(&mut msg);
+        }
         if let Msg::Slept(ms) = msg {
             self.slept_us = self.slept_us.saturating_add(ms.saturating_mul(1_000));
         }
@@ -159,7 +195,11 @@ impl Replay {
         }
 
         self.messages += 1;
-        update(&mut self.lab, at, msg);
+        Entry { at, msg, decisions }.apply_to(&mut self.lab);
+        if let Some(at) = self.lab.shared.drifted_at {
+            return Err(ReplayError::Drift(at));
+        }
+
         if let Some(script) = self.lab.shared.lesson() {
             let at = Stamp(at.0.saturating_add(self.slept_us));
             if self.work_began.is_none() && script.learner.has_work() {
@@ -191,7 +231,6 @@ impl Replay {
             interactive: given.interactive,
             limits_learner_sql: given.limits_learner_sql,
             is_student_copy: given.is_student_copy,
-            flags: given.flags,
             drill: given.drill,
             hand_in: given.hand_in,
             ..Script::new(&given.name, &given.title, &given.summary, given.steps)
@@ -199,8 +238,8 @@ impl Replay {
         Ok(config)
     }
 
-    fn finish(self, header: &Header, error: Option<ReadError<ReplayError>>) -> Result<ReplayedHandIn, String> {
-        let damage = error.as_ref().map(ToString::to_string);
+    fn finish(self, header: &Header, error: Option<&ReplayError>) -> Result<ReplayedHandIn, String> {
+        let damage = error.map(ToString::to_string);
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
         let Some((mut hand_in, mut script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
@@ -231,8 +270,8 @@ impl Replay {
             ended: Stamp(shared.now.0.saturating_add(self.slept_us)),
             identity: self.identity.finalize().to_vec(),
             damage,
-            is_unclosed: matches!(error, Some(ReadError::NoEnd)),
-            is_newer: matches!(error, Some(ReadError::Newer(_))),
+            is_unclosed: matches!(error, Some(ReplayError::Read(ReadError::NoEnd))),
+            is_newer: matches!(error, Some(ReplayError::Read(ReadError::Newer(_)))),
             is_resumed: self.is_resumed,
             work_began: self.work_began,
             decisions: self.decisions,

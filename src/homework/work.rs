@@ -3,6 +3,7 @@
 
 use replab_model::lessons::condition::Condition;
 use replab_model::lessons::script::{Experiment, FaultTest, GoalQuery, Script, Step, StepKind};
+use replab_recording::migration;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
@@ -126,7 +127,8 @@ pub(super) fn goal_digests(script: &Script, work_of: fn(&Step, &Script) -> Work)
     let mut digests = Vec::new();
     let mut hasher = Sha256::new();
     for (at, step) in working_steps(script) {
-        hasher.update(serde_json::to_vec(&work_of(step, script)).expect("a recording holds any step"));
+        let json = serde_json::to_string(&work_of(step, script)).expect("a recording holds any step");
+        hasher.update(migration::step_in_format_2(&json));
         if matches!(step.kind, StepKind::Goal { .. }) {
             let digest = hasher.clone().finalize();
             digests.push((at, digest.iter().map(|byte| format!("{byte:02x}")).collect()));

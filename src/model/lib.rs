@@ -1,8 +1,9 @@
-//! The lab's state, and [`update()`], the only function that changes it. It reads no clock, does no I/O and never
+//! The lab's state, and [`apply`], the only function that changes it. It reads no clock, does no I/O and never
 //! awaits.
 //!
 //! Each event arrives as a [`cluster::messages::Msg`] with its time; the work that follows goes out as
-//! [`cluster::messages::Effect`]s. The same messages always produce the same model.
+//! [`cluster::messages::Effect`]s. The same messages always produce the same model. A replay also follows the
+//! recorded [`cluster::decisions`].
 //!
 //! The modules are layers, and each uses only those after it: `update`, [`lessons`], [`commands`], [`diagnosis`],
 //! [`cluster`] and [`vocabulary`]. `tests/model/layers.rs` checks that, and lists the exceptions.
@@ -23,7 +24,7 @@ pub use cluster::state::lab::{Lab, Model, ModelMut};
 pub use cluster::state::operations::Op;
 pub use cluster::state::shared::{LabStage, Shared};
 pub use cluster::work::writer::{GuestClients, Writer};
-pub use update::{Submitted, submit, update};
+pub use update::{Applied, Submitted, apply, update};
 pub use vocabulary::ids::{NodeName, OpId, Stamp, WriteId};
 pub use vocabulary::lsn::Lsn;
 pub use vocabulary::mutex::lock_ignoring_poison;

@@ -1,6 +1,7 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::decisions::{Decision, Decisions};
 use crate::cluster::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
@@ -10,12 +11,13 @@ use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
 use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, write_results};
 use crate::cluster::{fault_log, wording};
-use crate::commands::routing::request_command;
+use crate::commands::routing::{request_command, require_target};
 use crate::commands::{admit, member, requests, trace};
 use crate::diagnosis::incident;
 use crate::lessons::playing;
 use crate::{Lab, ModelMut, OpId, Stamp};
 
+mod follow;
 mod log_lines;
 mod observations;
 mod outcomes;
@@ -24,15 +26,49 @@ mod routing;
 /// The operations that a command has started, or why it is refused. One that is done at once has none.
 pub type Submitted = Result<Vec<OpId>, String>;
 
+/// What follows from a message.
+#[derive(Debug)]
+pub struct Applied {
+    pub effects: Vec<Effect>,
+    /// What the lab has decided. It is empty if recorded decisions were followed.
+    pub decisions: Vec<Decision>,
+    /// The answer to a [`Msg::Command`].
+    pub submitted: Option<Submitted>,
+}
+
 /// Applies what happened at `at`, and returns the work that follows.
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
-    lab.advance_clock(at);
-    let rate = MessageRate::of(&msg);
-    lab.shared.record_writes_of_commands();
+    apply(lab, at, msg, None).effects
+}
 
-    let effects = match msg {
+/// Applies what happened at `at`. The lab follows the `recorded` decisions, or makes its own if that is None.
+pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>) -> Applied {
+    lab.shared.decisions = recorded.map_or_else(Decisions::default, Decisions::following);
+    lab.advance_clock(at);
+    lab.shared.record_writes_of_commands();
+    let scores_before = follow::scores_of(lab);
+    let rate = MessageRate::of(&msg);
+
+    let mut submitted = None;
+    let effects = dispatch(lab, msg, &mut submitted);
+    let effects = follow_changes(lab, rate, effects);
+    follow::decide_scores(lab, scores_before);
+
+    Applied {
+        effects,
+        decisions: std::mem::take(&mut lab.shared.decisions).into_made(),
+        submitted,
+    }
+}
+
+fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<Effect> {
+    match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
-        Msg::Command(command, origin) => on_command(lab, command, origin).1,
+        Msg::Command(command, origin) => {
+            let (answer, effects) = on_command(lab, command, origin);
+            *submitted = Some(answer);
+            effects
+        }
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Found(id, node, is_found) => marked_write::on_answer(lab, id, node, is_found),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
@@ -95,16 +131,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
                 .flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg)))
                 .collect()
         }
-    };
-
-    follow_changes(lab, rate, effects)
-}
-
-/// Does what [`update`] does with [`Msg::Command`], and also returns whether the command was accepted.
-pub fn submit(lab: &mut Lab, at: Stamp, command: Command, origin: CommandOrigin) -> (Submitted, Vec<Effect>) {
-    lab.advance_clock(at);
-    let (submitted, effects) = on_command(lab, command, origin);
-    (submitted, follow_changes(lab, MessageRate::Rare, effects))
+    }
 }
 
 /// How often messages of a kind arrive. The more often, the less is derived after each; the next tick makes up for it.
@@ -161,6 +188,7 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
     }
 
     effects.extend(playing::advance_lesson(lab));
+    follow::follow_remaining_decisions(lab);
     lab.for_each_group(|model| {
         fault_log::record_faults(model);
         downtime::update_downtime(model);
@@ -181,6 +209,8 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
     } else {
         Ok(())
     };
+    let verdict = allowed.and_then(|()| require_target(lab, &command));
+    let allowed = decide_refusal(&mut lab.shared.decisions, verdict);
 
     let (answer, mut effects) = match allowed.and_then(|()| request_command(lab, command.clone(), origin)) {
         Ok((ops, effects)) => {
@@ -215,6 +245,19 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
     (answer, effects)
 }
 
+/// Decides whether a command is refused before any group is asked.
+fn decide_refusal(decisions: &mut Decisions, verdict: Result<(), String>) -> Result<(), String> {
+    let proposal = match (verdict, decisions.next_recorded()) {
+        (Err(why), _) => Decision::Refused(why),
+        (Ok(()), Some(recorded @ Decision::Refused(_))) => recorded.clone(),
+        (Ok(()), _) => return Ok(()),
+    };
+    match decisions.decide(proposal) {
+        Some(Decision::Refused(why)) => Err(why),
+        _ => Ok(()),
+    }
+}
+
 fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
     match msg {
         Msg::Observed(observation) => observations::on_observation(model, observation),
@@ -236,7 +279,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             member::report_stranded_rows(model, id, &only);
             Vec::new()
         }
-        Msg::Reached(_, Milestone::Compared(table)) => {
+        Msg::Reached(_, Milestone::Measured(table)) => {
             comparison::replace_table(&mut model.shared.comparisons, table);
             Vec::new()
         }

@@ -1,6 +1,5 @@
 //! Names, numbers, units, texts and errors. All other modules use them, and they use no other.
 
-pub mod aliases;
 pub mod durations;
 pub mod error_report;
 pub mod ids;
@@ -8,7 +7,6 @@ pub(crate) mod lsn;
 pub(crate) mod mutex;
 pub mod passwords;
 pub mod ranges;
-pub(crate) mod reworded;
 pub mod rng;
 pub mod sentences;
 pub mod sql;

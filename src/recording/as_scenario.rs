@@ -4,11 +4,10 @@
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::messages::{LabConfig, Msg, Playback};
 use replab_model::cluster::work::verdict::Verdict;
-use replab_model::commands::admit::check_admission;
-use replab_model::{Lab, LabStage, OpId, Stamp, update};
+use replab_model::{Lab, LabStage, OpId, Stamp};
 use replab_scenario::draft::{Draft, DraftStep};
 
-use crate::Header;
+use crate::{Entry, Header};
 
 /// The step limit, below that of scenarios in general.
 const MAX_STEPS: usize = 950;
@@ -26,13 +25,10 @@ pub struct ExtractedScenario {
 }
 
 /// Builds the scenario; the error says why there is none.
-pub fn extract_scenario(
-    header: &Header,
-    messages: impl Iterator<Item = (Stamp, Msg)>,
-) -> Result<ExtractedScenario, String> {
+pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) -> Result<ExtractedScenario, String> {
     let mut transcript = Transcript::default();
-    for (at, msg) in messages {
-        transcript.apply(at, msg);
+    for entry in recorded {
+        transcript.apply(entry);
     }
 
     transcript.finish();
@@ -100,36 +96,31 @@ struct Transcript {
 }
 
 impl Transcript {
-    fn apply(&mut self, at: Stamp, msg: Msg) {
-        if let Msg::Open(opening) = &msg {
+    fn apply(&mut self, entry: Entry) {
+        if let Msg::Open(opening) = &entry.msg {
             self.opening = Some((**opening).clone());
         }
 
-        let command = match &msg {
-            Msg::Command(command, CommandOrigin::User | CommandOrigin::External(_))
-                if check_admission(self.lab.first_group(), command).is_ok() =>
-            {
-                Some(command.clone())
-            }
+        let at = entry.at;
+        let command = match &entry.msg {
+            Msg::Command(command, CommandOrigin::User | CommandOrigin::External(_)) => Some(command.clone()),
             // A jump in a lesson creates a new cluster.
             Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart) if !self.lab.shared.is_resetting() => {
                 Some(Command::RESET)
             }
             _ => None,
         };
-        if command.is_some() && self.batch.as_ref().is_some_and(|batch| batch.ended.is_some()) {
-            self.close_batch();
-        }
-
         let first_op_id = self.lab.shared.next_op;
-        let is_jump = matches!(msg, Msg::Play(_));
-        update(&mut self.lab, at, msg);
+        let is_accepted = match entry.apply_to(&mut self.lab).submitted {
+            Some(answer) => answer.is_ok(),
+            // A student's copy may refuse a jump.
+            None => self.lab.shared.next_op > first_op_id,
+        };
 
-        // A student's copy may refuse a jump.
-        let is_refused_jump = is_jump && self.lab.shared.next_op <= first_op_id;
-        if let Some(command) = command
-            && !is_refused_jump
-        {
+        if let Some(command) = command.filter(|_| is_accepted) {
+            if self.batch.as_ref().is_some_and(|batch| batch.ended.is_some()) {
+                self.close_batch();
+            }
             self.add_command(at, command, first_op_id);
         }
 

@@ -7,12 +7,10 @@ use std::os::unix::fs::FileExt as _;
 
 use flate2::Compression;
 use replab_model::cluster::journal::Actor;
-use replab_model::cluster::messages::Msg;
-use replab_model::{Lab, LabStage, Shared, Stamp, update};
+use replab_model::{Lab, LabStage, Shared, Stamp};
 
-use crate::{
-    ChainLink, ChunkError, ChunkLocation, Header, RecordingError, compress, decompress, read_chunk, read_header,
-};
+use crate::reader::decode_member;
+use crate::{ChunkLocation, Entry, Header, ReadError, Reader, RecordingError, compress, decompress};
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
@@ -22,8 +20,6 @@ pub const MAX_KEYFRAME_BYTES: usize = 32 * 1024 * 1024;
 const INITIAL_SPACING: usize = 8;
 /// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
 const NEAR_MS: u64 = 20_000;
-
-const NO_END: &str = "it has no end marker: the lab is still running, replab was killed, or the file was cut off";
 
 /// The bytes of a recording, in memory or in a file.
 pub trait RecordingSource {
@@ -71,6 +67,8 @@ pub struct RecordingIndex {
     pub header: Header,
     /// Why it can't be shown to its end: it is damaged, or a newer replab wrote it.
     pub damage: Option<String>,
+    /// When its replay stopped matching what the lab did. The journal says why.
+    pub drifted_at: Option<Stamp>,
     /// The length of the undamaged prefix, in bytes.
     pub valid_len: usize,
     /// Positions to jump to, oldest first.
@@ -92,48 +90,51 @@ impl RecordingIndex {
         }
     }
 
-    /// Reads a whole recording in the current format, up to the first damage; also returns the final state.
+    /// Reads a whole recording, up to the first damage; also returns the final state.
     pub fn load(bytes: &[u8]) -> Result<(Self, Lab), RecordingError> {
-        let (header, mut offset) = read_header(bytes)?;
-        let mut index = Self::new(header);
+        let mut reader = Reader::new(bytes)?;
+        let mut index = Self::new(reader.header.clone());
         let mut lab = Lab::default();
-        let mut chain = ChainLink::after_header(&bytes[..offset]);
-        let mut ended = false;
-        while offset < bytes.len() {
-            let ReplayedChunk { span, lab_after, len } = match replay_chunk(&bytes[offset..], &chain, &lab) {
-                Ok(chunk) => chunk,
-                Err(why) => {
-                    index.damage = Some(match why {
-                        ChunkError::Damaged(why) => format!("part {} is damaged: {why}", chain.member),
-                        newer @ ChunkError::Newer(_) => newer.to_string(),
-                    });
+        loop {
+            let mut after = lab.clone();
+            let part = index.chunks.len() as u64 + 1;
+            match reader.read_chunk(|_, entry| apply_if_valid(&mut after, entry, part)) {
+                Ok(Some(location)) => {
+                    index.start_chunk(&lab);
+                    index.push_chunk(location);
+                    lab = after;
+                    index.update_marks(&lab.shared);
+                }
+                Ok(None) => break,
+                Err(error) => {
+                    index.damage = Some(error.to_string());
                     break;
                 }
-            };
-            ended = span.is_none();
-
-            if let Some((from, to)) = span {
-                index.start_chunk(&lab);
-                index.push_chunk(ChunkLocation {
-                    from,
-                    to,
-                    offset: offset as u64,
-                    len,
-                });
             }
-
-            lab = lab_after;
-            index.update_marks(&lab.shared);
-            chain.advance_past(&bytes[offset..offset + len]);
-            offset += len;
         }
 
-        index.valid_len = offset;
-        if !ended {
-            index.damage.get_or_insert_with(|| NO_END.to_owned());
-        }
-
+        index.valid_len = reader.offset();
+        index.drifted_at = lab.shared.drifted_at;
         Ok((index, lab))
+    }
+
+    /// What a user must be told before they rely on the replay; None if it is whole and faithful.
+    pub fn warning(&self) -> Option<String> {
+        let drift = self.drifted_at.map(|at| {
+            format!(
+                "from {} on, the replay may differ from what the lab did",
+                at.format_elapsed()
+            )
+        });
+        let until = self.last_message_at().format_elapsed();
+        let damage = self
+            .damage
+            .as_ref()
+            .map(|why| format!("{why}; only the part up to {until} can be shown"));
+        drift
+            .into_iter()
+            .chain(damage)
+            .reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// Starts the next chunk. `before` is the state before the chunk's first message.
@@ -235,55 +236,18 @@ impl RecordingIndex {
     }
 }
 
-/// A chunk whose messages were applied to a lab.
-struct ReplayedChunk {
-    /// The times of its first and last message; None for the empty chunk that marks the end.
-    span: Option<(Stamp, Stamp)>,
-    lab_after: Lab,
-    /// How many bytes it has in the file.
-    len: usize,
-}
+/// The charts rely on totals that decrease only at startup or on a reset.
+fn apply_if_valid(lab: &mut Lab, entry: Entry, part: u64) -> Result<(), ReadError> {
+    let sums = ledger_sums(lab);
+    let is_restarting = lab.shared.stage == LabStage::Starting || lab.shared.is_resetting();
+    entry.apply_to(lab);
 
-/// Reads the chunk at the start of `bytes`, which must be the next one of `chain`, and applies it to a copy of the lab.
-fn replay_chunk(bytes: &[u8], chain: &ChainLink, before: &Lab) -> Result<ReplayedChunk, ChunkError> {
-    let chunk = read_chunk(bytes)?;
-    chain.verify_matches(&chunk.link).map_err(ChunkError::Damaged)?;
-
-    let from = chunk.messages.first().map(|(at, _)| *at);
-    let to = chunk.messages.last().map(|(at, _)| *at);
-    Ok(ReplayedChunk {
-        span: from.zip(to),
-        lab_after: apply_chunk(before, chunk.messages).map_err(ChunkError::Damaged)?,
-        len: chunk.len,
-    })
-}
-
-/// Applies a chunk's messages, or says why they are invalid: time never goes back, and ledger totals decrease only at
-/// startup or on a reset.
-fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
-    let mut lab = before.clone();
-    for (at, msg) in messages {
-        if at < lab.shared.now {
-            return Err(format!(
-                "its timestamps go backward, from {} to {} ms",
-                lab.shared.now.0 / 1_000,
-                at.0 / 1_000
-            ));
-        }
-
-        let sums = ledger_sums(&lab);
-        let is_restarting = lab.shared.stage == LabStage::Starting || lab.shared.is_resetting();
-        update(&mut lab, at, msg);
-        if !is_restarting
-            && sums
-                .iter()
-                .zip(ledger_sums(&lab))
-                .any(|(before, after)| after < *before)
-        {
-            return Err("a ledger total decreases without a reset".to_owned());
-        }
+    let has_shrunk = || sums.iter().zip(ledger_sums(lab)).any(|(before, after)| after < *before);
+    if !is_restarting && has_shrunk() {
+        let why = "a ledger total decreases without a reset".to_owned();
+        return Err(ReadError::Damaged { part, why });
     }
-    Ok(lab)
+    Ok(())
 }
 
 fn ledger_sums(lab: &Lab) -> [u64; 5] {
@@ -305,7 +269,7 @@ pub struct RecordingPlayer {
     /// The number of the next chunk to read.
     next_chunk: usize,
     /// What is left of the current chunk, last message first.
-    rest: Vec<(Stamp, Msg)>,
+    rest: Vec<Entry>,
 }
 
 impl RecordingPlayer {
@@ -321,12 +285,12 @@ impl RecordingPlayer {
             self.rest = Vec::new();
         }
 
-        while let Some((at, msg)) = self.next_message(index, source)? {
-            if at > to {
-                self.rest.push((at, msg));
+        while let Some(entry) = self.next_entry(index, source)? {
+            if entry.at > to {
+                self.rest.push(entry);
                 break;
             }
-            update(&mut self.lab, at, msg);
+            entry.apply_to(&mut self.lab);
         }
 
         self.lab.advance_clock(to);
@@ -340,10 +304,10 @@ impl RecordingPlayer {
         index: &RecordingIndex,
         source: &dyn RecordingSource,
     ) -> Result<bool, String> {
-        while let Some((at, msg)) = self.next_message(index, source)? {
-            let is_notable = !msg.can_delay_redraw();
-            update(&mut self.lab, at, msg);
-            self.at = at;
+        while let Some(entry) = self.next_entry(index, source)? {
+            let is_notable = !entry.msg.can_delay_redraw();
+            self.at = entry.at;
+            entry.apply_to(&mut self.lab);
             if is_notable {
                 return Ok(true);
             }
@@ -351,17 +315,16 @@ impl RecordingPlayer {
         Ok(false)
     }
 
-    fn next_message(
-        &mut self,
-        index: &RecordingIndex,
-        source: &dyn RecordingSource,
-    ) -> Result<Option<(Stamp, Msg)>, String> {
+    fn next_entry(&mut self, index: &RecordingIndex, source: &dyn RecordingSource) -> Result<Option<Entry>, String> {
         while self.rest.is_empty() {
             let Some(location) = index.chunks.get(self.next_chunk) else {
                 return Ok(None);
             };
             let bytes = source.read_chunk_bytes(location).map_err(|error| error.to_string())?;
-            self.rest = read_chunk(&bytes).map_err(|error| error.to_string())?.messages;
+            let format = index.header.replab_recording;
+            let (_, member) = decode_member(&bytes, format)?;
+            let entries = member.entries(format).map(|parsed| parsed.map(|(_, entry)| entry));
+            self.rest = entries.collect::<Result<_, _>>().map_err(|(_, why)| why.to_string())?;
             self.rest.reverse();
             self.next_chunk += 1;
         }

@@ -1,41 +1,46 @@
-//! A lab's whole history in a file: the stream of messages from which `update` rebuilds the same model.
+//! A lab's whole history in a file: the messages that it received, and what it decided because of each.
 //!
 //! The file is a sequence of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one
-//! is a chunk: a few seconds of messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each
-//! chunk starts with a [`ChainLink`] to the previous member, so that a missing, duplicated or swapped chunk is
-//! detected. Each has its own checksum, so everything before a corrupt chunk can be read.
+//! is a chunk: a few seconds of messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each chunk starts with a
+//! [`ChainLink`] to the previous member, so that a missing, duplicated or swapped chunk is detected. Each has its own
+//! checksum, so everything before a corrupt chunk can be read.
 
 use std::io::{Read as _, Write as _};
 
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use replab_model::Stamp;
+use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::decisions::Decision;
 use replab_model::cluster::messages::Msg;
-use serde::de::IgnoredAny;
+use replab_model::{Applied, Lab, Stamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 pub mod as_scenario;
-pub mod bounded;
-pub mod format_1;
 mod home;
 pub mod keyframes;
+pub mod migration;
 mod password_mask;
+mod reader;
 pub mod rewrite;
 pub mod shipped;
 
 pub use home::Home;
 pub use keyframes::{RecordingIndex, RecordingPlayer};
 pub use password_mask::PasswordMask;
+pub use reader::{ReadError, Reader};
 
 /// The version of the format. It is incremented when the file's structure changes.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 /// A chunk is closed after this many milliseconds, or at [`CHUNK_BYTES`]: a crash of replab loses no more than that.
 const CHUNK_MS: u64 = 2_000;
 const CHUNK_BYTES: usize = 1 << 20;
 /// replab never writes a chunk that is larger uncompressed, so a file with one comes from another program.
 const MAX_UNCOMPRESSED_BYTES: u64 = 64 << 20;
+
+/// How the line after a message continues after its time, if the message has led to decisions.
+const DECIDED: &str = r#"{"Decided":"#;
 
 /// The metadata that precedes the first message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +56,7 @@ pub struct Header {
     pub source: String,
     /// The lesson's title, if one was played.
     pub title: Option<String>,
-    /// When it started, in RFC 3339.
+    /// When it started, in RFC 3339. Every release must be able to read a header, to see which format follows.
     #[serde(rename = "began")]
     pub started: String,
     /// The seed of a chaos run.
@@ -59,6 +64,21 @@ pub struct Header {
     /// In a hand-in, a random ID of the student's account on their computer. It tells namesakes apart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+}
+
+/// A message, with what the lab decided because of it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    pub at: Stamp,
+    pub msg: Msg,
+    /// None in the formats that hold no decisions.
+    pub decisions: Option<Vec<Decision>>,
+}
+
+impl Entry {
+    pub fn apply_to(self, lab: &mut Lab) -> Applied {
+        replab_model::apply(lab, self.at, self.msg, self.decisions)
+    }
 }
 
 /// Links a member to the previous one: the first line of every member but the first.
@@ -93,10 +113,10 @@ impl ChainLink {
         let chunk = found.member;
         if chunk != expected {
             Err(format!(
-                "found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"
+                "part {chunk} is in its place, so one is missing, duplicated or out of order"
             ))
         } else if found.after != self.after {
-            Err(format!("the data before part {chunk} is not what was written there"))
+            Err("the data before it is not what was written there".to_owned())
         } else {
             Ok(())
         }
@@ -113,35 +133,6 @@ fn json_line(value: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(value).unwrap_or_else(|e| unreachable!("it is plain data: {e}"));
     line.push(b'\n');
     line
-}
-
-fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
-}
-
-/// Why a chunk can't be read.
-#[derive(Debug, thiserror::Error)]
-pub enum ChunkError {
-    #[error("{0}")]
-    Damaged(String),
-    /// Its checksum and its JSON are valid, but this replab doesn't know one of its messages. Releases add messages,
-    /// commands and rules without changing [`FORMAT`].
-    #[error("a newer replab wrote it, so upgrade replab to read it ({0:.100})")]
-    Newer(String),
-}
-
-impl ChunkError {
-    fn damaged(why: impl std::fmt::Display) -> Self {
-        Self::Damaged(why.to_string())
-    }
-}
-
-/// Generic readers call this too, so that the large deserialiser isn't compiled again in each crate that uses them.
-fn parse_message(line: &[u8]) -> Result<(Stamp, Msg), ChunkError> {
-    serde_json::from_slice(line).map_err(|why| match serde_json::from_slice::<(Stamp, IgnoredAny)>(line) {
-        Ok(_) => ChunkError::Newer(why.to_string()),
-        Err(_) => ChunkError::damaged(why),
-    })
 }
 
 fn digest(gzip_member: &[u8]) -> String {
@@ -185,8 +176,11 @@ impl RecordingChunk {
         self.span.is_none()
     }
 
-    /// Adds a message; true when the chunk is full.
-    pub fn push_and_check_full(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<bool> {
+    pub fn is_full(&self) -> bool {
+        self.span.is_some_and(|(from, to)| to.ms_since(from) >= CHUNK_MS) || self.text.len() >= CHUNK_BYTES
+    }
+
+    pub fn push(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<()> {
         if let Msg::Open(config) = msg {
             // The lesson's steps stay as their author wrote them, because `grade` compares them.
             let mut config = config.clone();
@@ -203,7 +197,30 @@ impl RecordingChunk {
         self.text.push(b'\n');
         let from = self.span.map_or(at, |(from, _)| from);
         self.span = Some((from, at));
-        Ok(at.ms_since(from) >= CHUNK_MS || self.text.len() >= CHUNK_BYTES)
+        Ok(())
+    }
+
+    /// Adds the decisions of the last message. They always share its chunk.
+    pub fn push_decisions(&mut self, decisions: &[Decision]) -> serde_json::Result<()> {
+        let Some((_, at)) = self.span.filter(|_| !decisions.is_empty()) else {
+            return Ok(());
+        };
+
+        let mut list = Vec::new();
+        for decision in decisions {
+            let json = serde_json::to_string(decision)?;
+            // A lesson's command must match its step in the first message.
+            let is_from_lesson =
+                matches!(decision, Decision::Command(request, _) if request.origin == CommandOrigin::Script);
+            list.push(if is_from_lesson {
+                json
+            } else {
+                self.home.hide(&json).into_owned()
+            });
+        }
+        self.text
+            .extend(format!("[{},{DECIDED}[{}]}}]\n", at.0, list.join(",")).as_bytes());
+        Ok(())
     }
 
     /// Compresses and empties the chunk, to be written at `offset` as the next member of `chain`; None if it is empty.
@@ -240,40 +257,21 @@ pub enum RecordingError {
 
 /// Reads the first member: the header, and where the next member starts. Headers of older formats can be read, too.
 pub fn read_header(bytes: &[u8]) -> Result<(Header, usize), RecordingError> {
-    let (text, len) = decompress(bytes).map_err(|_| RecordingError::Foreign)?;
-    let header: Header = serde_json::from_slice(&text).map_err(|_| RecordingError::Foreign)?;
-    if header.replab_recording > FORMAT {
-        return Err(RecordingError::Newer(header.replab_recording));
-    }
-    Ok((header, len))
+    let reader = Reader::new(bytes)?;
+    let len = reader.offset();
+    Ok((reader.header, len))
 }
 
-#[derive(Debug)]
-pub struct DecodedChunk {
-    /// Its link to the previous member.
-    pub link: ChainLink,
-    /// Its messages; none in the last chunk.
-    pub messages: Vec<(Stamp, Msg)>,
-    /// How many bytes it has in the file.
-    pub len: usize,
-}
-
-/// Reads the chunk at the start of `bytes`. The error says what is wrong with it.
-pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, ChunkError> {
-    let (text, len) = decompress(bytes).map_err(ChunkError::damaged)?;
-    let mut lines = lines(&text);
-    let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(ChunkError::damaged)?;
-    let messages = lines.map(parse_message).collect::<Result<_, _>>()?;
-    Ok(DecodedChunk { link, messages, len })
-}
-
-/// All messages of a recording, up to where it is damaged.
-pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Stamp, Msg)> {
-    let mut rest = read_header(bytes).map_or(&[][..], |(_, len)| &bytes[len..]);
+/// All entries of a recording, up to the chunk in which it is damaged.
+pub fn entries(bytes: &[u8]) -> impl Iterator<Item = Entry> {
+    let mut reader = Reader::new(bytes).ok();
     let chunks = std::iter::from_fn(move || {
-        let chunk = read_chunk(rest).ok()?;
-        rest = &rest[chunk.len..];
-        Some(chunk.messages)
+        let mut entries = Vec::new();
+        let read = reader.as_mut()?.read_chunk(|_, entry| {
+            entries.push(entry);
+            Ok::<(), ReadError>(())
+        });
+        read.ok()?.map(|_| entries)
     });
     chunks.flatten()
 }

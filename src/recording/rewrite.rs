@@ -5,14 +5,20 @@ use std::borrow::Cow;
 use flate2::Compression;
 use replab_model::cluster::messages::Msg;
 
-use crate::{ChainLink, PasswordMask, compress, decompress, json_line, lines, parse_message, read_header};
+use crate::migration::FIRST_WITH_DECISIONS;
+use crate::reader::{has_links, parse_message};
+use crate::{ChainLink, PasswordMask, Reader, compress, json_line};
 
-/// The recording with its passwords masked. Those of 0.4.0 and earlier have them as they were typed.
-pub fn without_passwords(bytes: &[u8]) -> Vec<u8> {
+/// The recording with its passwords masked. Those of formats 1 and 2 may have them as they were typed.
+pub fn without_passwords(bytes: Vec<u8>) -> Vec<u8> {
+    if !Reader::new(&bytes).is_ok_and(|reader| reader.header.replab_recording < FIRST_WITH_DECISIONS) {
+        return bytes;
+    }
+
     let mut mask = PasswordMask::default();
-    rewrite_lines(bytes, |line| {
-        if mask.needs_line(&String::from_utf8_lossy(line)) {
-            change_message(line, |msg| mask.mask(msg))
+    rewrite_lines(&bytes, |line, format| {
+        if mask.needs_line(line) {
+            change_message(line, format, |msg| mask.mask(msg))
         } else {
             None
         }
@@ -21,8 +27,8 @@ pub fn without_passwords(bytes: &[u8]) -> Vec<u8> {
 
 /// The recording without the presenter's notes.
 pub fn without_notes(bytes: &[u8]) -> Vec<u8> {
-    rewrite_lines(bytes, |line| {
-        change_message(line, |msg| {
+    rewrite_lines(bytes, |line, format| {
+        change_message(line, format, |msg| {
             let Msg::Open(config) = msg else { return false };
             for step in config.script.iter_mut().flat_map(|script| &mut script.steps) {
                 step.note = None;
@@ -33,48 +39,49 @@ pub fn without_notes(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The new line, if `change` says that it has changed the message.
-fn change_message(line: &[u8], change: impl FnOnce(&mut Msg) -> bool) -> Option<Vec<u8>> {
-    let (at, mut msg) = parse_message(line).ok()?;
+fn change_message(line: &str, format: u32, change: impl FnOnce(&mut Msg) -> bool) -> Option<Vec<u8>> {
+    let (at, mut msg) = parse_message(line, format).ok()?;
     change(&mut msg).then(|| json_line(&(at, msg)))
 }
 
-/// Replaces each message for which `change` returns a line. From the first damage on, the bytes stay as they are, so
-/// a reader finds the same damage.
-fn rewrite_lines(bytes: &[u8], mut change: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
-    let Ok((_, header_length)) = read_header(bytes) else {
+/// Replaces each line for which `change` returns another. From the first damage on, the bytes stay as they are, so a
+/// reader finds the same damage.
+fn rewrite_lines(bytes: &[u8], mut change: impl FnMut(&str, u32) -> Option<Vec<u8>>) -> Vec<u8> {
+    let Ok(mut reader) = Reader::new(bytes) else {
         return bytes.to_vec();
     };
-    let (header, mut rest) = bytes.split_at(header_length);
-    let mut copy = header.to_vec();
-    let mut old_chain = ChainLink::after_header(header);
-    let mut new_chain = old_chain.clone();
+    let format = reader.header.replab_recording;
+    let mut copy = bytes[..reader.offset()].to_vec();
+    let mut chain = ChainLink::after_header(&copy);
+    let mut has_changed = false;
 
-    while let Ok((text, length)) = decompress(rest) {
-        let mut lines = lines(&text);
-        let link = lines.next().and_then(|line| serde_json::from_slice(line).ok());
-        if link.as_ref() != Some(&old_chain) {
-            break;
-        }
-
-        let mut new_text = json_line(&new_chain);
-        for line in lines {
-            match change(line) {
-                Some(changed) => new_text.extend(changed),
-                None => new_text.extend([line, b"\n"].concat()),
+    while let Ok(member) = reader.peek_member() {
+        let mut text = if has_links(format) {
+            json_line(&chain)
+        } else {
+            Vec::new()
+        };
+        for line in member.lines.lines() {
+            if let Some(changed) = change(line, format) {
+                has_changed = true;
+                text.extend(changed);
+            } else {
+                text.extend_from_slice(line.as_bytes());
+                text.push(b'\n');
             }
         }
-        let member = if new_text == text {
-            Cow::Borrowed(&rest[..length])
-        } else {
-            Cow::Owned(compress(&new_text, Compression::default()))
-        };
 
-        old_chain.advance_past(&rest[..length]);
-        new_chain.advance_past(&member);
-        copy.extend_from_slice(&member);
-        rest = &rest[length..];
+        // A change also alters the links of all later members.
+        let new_member = if has_changed {
+            Cow::Owned(compress(&text, Compression::default()))
+        } else {
+            Cow::Borrowed(member.bytes)
+        };
+        chain.advance_past(&new_member);
+        copy.extend_from_slice(&new_member);
+        reader.advance_past(&member);
     }
 
-    copy.extend_from_slice(rest);
+    copy.extend_from_slice(&bytes[reader.offset()..]);
     copy
 }

@@ -204,7 +204,7 @@ pub fn text_direction(markdown: &str) -> &'static str {
 
 /// Escapes a text. Characters that can't be shown, or that change the reading direction, are dropped.
 fn escape(text: &str) -> String {
-    html_escape::encode_quoted_attribute(&String::from_iter(printable_chars(text))).into_owned()
+    html_escape::encode_quoted_attribute(&printable_chars(text).collect::<String>()).into_owned()
 }
 
 /// The characters of a text that can be shown; tabs become spaces, line breaks stay.

@@ -181,9 +181,8 @@ pub fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Own
         pid: value_of(label::PID)?.parse().ok()?,
         pid_start: value_of(label::START)?.parse().ok()?,
         boot_id: value_of(label::BOOT)?.to_owned(),
-        // Labs of earlier versions lack these two.
-        pid_ns: value_of(label::PID_NS).unwrap_or_default().to_owned(),
-        machine: value_of(label::MACHINE).unwrap_or_default().to_owned(),
+        pid_ns: value_of(label::PID_NS)?.to_owned(),
+        machine: value_of(label::MACHINE)?.to_owned(),
         uid: value_of(label::UID)?.parse().ok()?,
     })
 }
@@ -360,18 +359,6 @@ mod tests {
             }),
             "an earlier version's, looked for here"
         );
-    }
-
-    #[test]
-    fn an_owner_of_an_earlier_version_is_read() {
-        let old = r#"{"lab": "0011aabb", "pid": 7, "pid_start": 99, "boot_id": "boot", "uid": 1000}"#;
-        let old: Owner = serde_json::from_str(old).expect("an owner");
-        let labels = to_labels(&old);
-        let of_old = labels
-            .iter()
-            .filter(|(key, _)| key != label::PID_NS && key != label::MACHINE);
-        let value_of = |key: &str| of_old.clone().find(|(k, _)| k == key).map(|(_, value)| value.as_str());
-        assert_eq!(from_labels(value_of), Some(old));
     }
 
     #[test]

@@ -121,9 +121,6 @@ const fn action_specific_field(
     }
 }
 
-/// Released field names and their standard names. Files may use either.
-pub const ALIASES: [(&str, &str); 3] = [("look", "observe"), ("way", "solution"), ("place", "region")];
-
 /// What a step does: it has exactly one of these.
 pub const ACTIONS: [&str; 9] = ["say", "observe", "do", "wait", "expect", "ask", "sql", "pause", "task"];
 

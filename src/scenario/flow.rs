@@ -147,11 +147,11 @@ impl FlowChecker<'_, '_> {
         self.run.all_nodes.iter().any(|known| known.as_str() == name)
     }
 
-    /// Checks the nodes that a text highlights or shows a metric of. A highlighted part of the screen that yields to a
-    /// node of the same name is replaced by that node.
+    /// Checks the nodes that a text highlights or shows a metric of. If a node has the name of a part of the screen, the
+    /// name means the node.
     fn check_referenced_nodes(&mut self, spanned: &mut SpannedStep) {
         for target in &mut spanned.step.highlights {
-            if matches!(target, HighlightTarget::Part(part) if part.yields_to_node())
+            if matches!(target, HighlightTarget::Part(_))
                 && let Some(node) = self
                     .run
                     .all_nodes

@@ -261,7 +261,6 @@ pub fn resolve_renamed_lesson(name: &str) -> &str {
 
 /// The name for messages, and the text.
 fn find_lesson_name_and_text(name: &str) -> Result<(String, String), LoadError> {
-    let name = resolve_renamed_lesson(name);
     if let Some((file, text)) = SHIPPED.iter().find(|(file, _)| matches_name(file, name)) {
         return Ok(((*file).to_owned(), (*text).to_owned()));
     }

@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{ACTIONS, ALIASES, Field, FieldKind, GOAL_QUERY, LESSON, TableSchema};
+use super::fields::{ACTIONS, Field, FieldKind, GOAL_QUERY, LESSON, TableSchema};
 
 /// Fields of a step, each with the other fields that it requires.
 const NEEDS: [(&str, &[&str]); 4] = [
@@ -23,19 +23,11 @@ pub fn lesson_json_schema() -> Value {
 }
 
 fn table_json_schema(shape: &TableSchema) -> Value {
-    let mut properties: Map<String, Value> = shape
+    let properties: Map<String, Value> = shape
         .fields
         .iter()
         .map(|f| (f.name.to_owned(), field_json_schema(f)))
         .collect();
-
-    for (alias, standard) in ALIASES {
-        if let Some(mut property) = properties.get(standard).cloned() {
-            property["description"] = json!(format!("deprecated: use `{standard}`"));
-            property["deprecated"] = json!(true);
-            properties.insert(alias.to_owned(), property);
-        }
-    }
 
     let required: Vec<&str> = shape.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
     let mut schema = json!({
@@ -52,18 +44,8 @@ fn table_json_schema(shape: &TableSchema) -> Value {
 
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
 fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
-    // One schema for each name and each of its aliases, which requires that field.
-    let each_required = |names: &[&str]| -> Vec<Value> {
-        let aliases = ALIASES
-            .iter()
-            .filter(|(_, standard)| names.contains(standard))
-            .map(|(alias, _)| alias);
-        names
-            .iter()
-            .chain(aliases)
-            .map(|name| json!({ "required": [name] }))
-            .collect()
-    };
+    let each_required =
+        |names: &[&str]| -> Vec<Value> { names.iter().map(|name| json!({ "required": [name] })).collect() };
 
     let mut exactly_one = each_required(&ACTIONS);
     exactly_one.push(json!({ "not": { "anyOf": each_required(&ACTIONS) } }));

@@ -6,12 +6,11 @@ use std::str::FromStr;
 
 use replab_model::escape_control_chars;
 use replab_model::vocabulary::text::{clip_chars, is_terminal_control_char};
-use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::characters::{self, KEEP_BACKSLASHES};
 use crate::diagnostic::{Diagnostic, Diagnostics, Severity};
-use crate::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
+use crate::fields::{Field, FieldKind, GOAL_QUERY, TableSchema};
 use crate::student_copy::answers;
 use crate::table::{
     Span, SpannedText, TomlTable, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
@@ -59,7 +58,6 @@ impl<'a> FileReader<'a> {
         }
 
         let mut tree = tree.into_inner();
-        resolve_aliases(&mut tree, shape);
         answers::decode_all(&mut tree);
         self.check_shape(&tree, shape, 0..0);
         Some(tree)
@@ -338,32 +336,6 @@ impl<'a> FileReader<'a> {
             for item in items {
                 self.check_printable(item.get_ref(), item.span());
             }
-        }
-    }
-}
-
-/// Gives fields their standard names. An alias next to its standard name stays, and is reported as an unknown field.
-fn resolve_aliases(table: &mut DeTable<'_>, shape: &TableSchema) {
-    for (alias, standard) in ALIASES {
-        if shape.field(standard).is_some()
-            && !table.contains_key(standard)
-            && let Some((key, value)) = table.remove_entry(alias)
-        {
-            table.insert(Spanned::new(key.span(), standard.into()), value);
-        }
-    }
-
-    for (key, value) in table.iter_mut() {
-        match (shape.field(key.get_ref()).map(|field| field.kind), value.get_mut()) {
-            (Some(FieldKind::Table(shape)), DeValue::Table(table)) => resolve_aliases(table, shape),
-            (Some(FieldKind::Tables(shape)), DeValue::Array(items)) => {
-                for item in items.iter_mut() {
-                    if let DeValue::Table(table) = item.get_mut() {
-                        resolve_aliases(table, shape);
-                    }
-                }
-            }
-            _ => {}
         }
     }
 }

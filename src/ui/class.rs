@@ -105,10 +105,8 @@ pub struct PairProgress {
     /// How many goals the lesson has.
     pub goals: usize,
     /// Its last commands while it had a task.
-    #[serde(rename = "way")]
     pub commands: Vec<String>,
     /// Whether the lab showed its own solution.
-    #[serde(rename = "was_shown")]
     pub saw_solution: bool,
     /// Whether the learner reported being stuck.
     pub is_stuck: bool,

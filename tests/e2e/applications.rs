@@ -169,9 +169,9 @@ fn survives_failover(backend: Backend) {
     lab.close();
 }
 
-/// `replab run --fresh` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
+/// `replab testdb` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
 #[lab_test]
-fn run_provides_a_fresh_cluster() {
+fn testdb_provides_a_fresh_cluster() {
     let (Some(env), Some(programs)) = (TestEnv::on(Backend::Process), pgserver::programs_or_skip()) else {
         return;
     };
@@ -184,16 +184,10 @@ pg_dump | grep -c '^CREATE TABLE public.mine'
 exit 7"#;
     let start = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-        command.envs(env.env()).env("PATH", &path).args([
-            "run",
-            "--fresh",
-            "--runtime",
-            "process",
-            "--",
-            "sh",
-            "-c",
-            script,
-        ]);
+        command
+            .envs(env.env())
+            .env("PATH", &path)
+            .args(["testdb", "--runtime", "process", "--", "sh", "-c", script]);
 
         command
             .stdin(Stdio::null())

@@ -228,7 +228,7 @@ fn invalid_options_are_rejected() {
         ),
         (&["chaos", "--for", "soon"], "for example 30s or 2m"),
         (&["chaos", "--standbys", "0"], "1..=16"),
-        (&["chaos", "--read-only"], "omit --read-only"),
+        (&["chaos", "--read-only"], "--read-only"),
     ] {
         let out = env.replab(words).output().unwrap();
         let err = String::from_utf8_lossy(&out.stderr);

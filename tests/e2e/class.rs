@@ -44,7 +44,7 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     projector.until_text("Do commits wait?");
     shared.sent_until("Do commits wait?");
     for (who, choice) in [(1, 0), (2, 1), (3, 1)] {
-        let vote = format!(r#"{{"who":{who},"says":{{"vote":{{"step":1,"choice":{choice}}}}}}}"#);
+        let vote = format!(r#"{{"sender":{who},"feedback":{{"vote":{{"step":1,"choice":{choice}}}}}}}"#);
         shared.answer("POST /WORD/say", "127.0.0.1", &vote);
     }
 
@@ -78,9 +78,6 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     let second = join(&first);
     second.until_text("pair 2");
 
-    // An older version reads only its number.
-    let old = shared.answer("POST /WORD/say", "127.0.0.1", r#"{"who":7,"says":{"pair":{}}}"#);
-    assert!(old.ends_with("\r\n\r\n3"), "{old}");
     second.until_text(phrases::YOUR_TURN);
     for mut terminal in [second, pair] {
         leave(&theirs, &mut terminal);

@@ -8,7 +8,7 @@ use replab::app::playhead::playback_status_at;
 use replab_model::Stamp;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_recording::{RecordingIndex, RecordingPlayer, messages};
+use replab_recording::{RecordingIndex, RecordingPlayer};
 use replab_report::{EXTENSIONS, Report};
 use replab_ui::past::NORMAL_SPEED;
 use replab_ui::view::Medium;
@@ -16,6 +16,7 @@ use replab_ui::{ColourMode, Shade, View};
 
 use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::Harness;
+use crate::support::recordings::messages;
 
 const SIZE: (u16, u16) = (100, 30);
 const LESSON: &str = "07";
@@ -176,7 +177,7 @@ fn page_export_errors_give_the_reason() {
         ),
         (&["export", "other.replab", "--page"], 2, "it is not a replab recording"),
         (&["export", LESSON, "--page", "."], 4, "can't write ."),
-        (&["export", "cut.replab", "--page"], 1, "exporting the part before it"),
+        (&["export", "cut.replab", "--page"], 1, "only the part up to"),
     ] {
         let out = replab(words, dir.path());
         assert!(

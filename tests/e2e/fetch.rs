@@ -18,6 +18,8 @@ use crate::support::pgserver::programs_or_skip;
 use crate::support::skip::{require, skip};
 use crate::support::terminal::Terminal;
 
+const ONE_NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/fetch/one-node.toml");
+
 /// A mock package client: behaves as `FAKE` says and logs each call.
 const CLIENT: &str = r#"#!/bin/sh
 while [ "$1" != --prefix ]; do shift; done
@@ -273,7 +275,7 @@ fn fetched_psql_takes_precedence_over_debians_empty_wrapper() {
     let Some(env) = bare_env() else { return };
     let query = ["psql", "-XAtc", "SELECT 6 * 7"];
     for program in [&query[..], &["sh", "-c", "psql -XAtc 'SELECT 6 * 7'"]] {
-        let words = [&["run", "--fresh", "--standbys", "0", "--"], program].concat();
+        let words = [&["testdb", "--standbys", "0", "--"], program].concat();
         let output = replab(&env, "works", &words).output().unwrap();
         assert_eq!(output.stdout, b"42\n", "{}", output_text(&output));
     }

@@ -42,30 +42,22 @@ fn clean_removes_a_kept_lab_only_by_its_id() {
 }
 
 #[lab_test(ci)]
-fn run_warns_of_lab_options_unless_it_starts_the_lab() {
+fn lab_options_are_refused_by_run_and_applied_by_testdb() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
 
-    let show = |options: &[&str]| {
-        replab(
-            &env,
-            &[&["run"], options, &["--", "psql", "-XAtc", "SHOW work_mem"]].concat(),
-        )
-    };
+    let show = |options: &[&str]| replab(&env, &[options, &["--", "psql", "-XAtc", "SHOW work_mem"]].concat());
     let lab = BackgroundLab::start(&env, &["--standbys", "1"]);
 
-    for option in [["--set", "work_mem=77MB"], ["--postgres", "17"]] {
+    for option in [["run", "--set", "work_mem=77MB"], ["run", "--postgres", "17"]] {
         let (code, out, err) = show(&option);
-        assert!(
-            code == 0 && out != "77MB\n" && err.contains(&format!("warning: {}", option[0])),
-            "{out}{err}"
-        );
+        assert!(code == 2 && out.is_empty() && err.contains(option[1]), "{out}{err}");
     }
 
     drop(lab);
     let (code, out, err) = show(&[
-        "--fresh",
+        "testdb",
         "--standbys",
         "0",
         "--runtime",

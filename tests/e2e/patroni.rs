@@ -58,7 +58,7 @@ fn programs_are_fetched_only_for_a_lab_that_needs_them() {
         return crate::support::skip::skip_even_on_ci("this machine has Patroni already");
     }
 
-    assert!(run("run --fresh -- true").status.success());
+    assert!(run("testdb -- true").status.success());
     assert!(text(&run("doctor")).contains("pip fetches it for the first lab that needs it"));
     assert!(text(&run("list --no-fetch")).contains("[needs Patroni]"));
     let refused = run("play 64 --headless --no-fetch");

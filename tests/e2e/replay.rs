@@ -7,7 +7,6 @@ use std::process::{Command, Output, Stdio};
 use replab_model::Stamp;
 use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::StepKind;
 use replab_model::vocabulary::ids::OpId;
 use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
@@ -178,7 +177,7 @@ fn hostile() -> Vec<Vec<u8>> {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
     };
 
     let up = OpOutput::BroughtUp {
@@ -206,7 +205,7 @@ fn hostile() -> Vec<Vec<u8>> {
     };
     let mut part = RecordingChunk::default();
     for (at, msg) in [(0, Msg::Open(Box::new(opening))), (500_000, done), (900_000, Msg::Tick)] {
-        part.push_and_check_full(Stamp(at), &msg).unwrap();
+        part.push(Stamp(at), &msg).unwrap();
     }
 
     let head = encode_header(&header);

@@ -148,7 +148,7 @@ fn viewers_get_no_presenter_data() {
         TcpStream::connect(("127.0.0.2", shared.at.port())).is_err(),
         "it listens on one address"
     );
-    let vote = r#"{"who":1,"says":{"vote":{"step":1,"choice":1}}}"#;
+    let vote = r#"{"sender":1,"feedback":{"vote":{"step":1,"choice":1}}}"#;
 
     for (line, host, body, status) in [
         ("GET /WORD", "127.0.0.1", "", "200"),
@@ -158,7 +158,7 @@ fn viewers_get_no_presenter_data() {
         (
             "POST /WORD/say",
             "127.0.0.1",
-            r#"{"who":1,"says":{"do":"kill p"}}"#,
+            r#"{"sender":1,"feedback":{"do":"kill p"}}"#,
             "400",
         ),
         ("POST /WORD/say", "127.0.0.1", vote, "400"),

@@ -9,13 +9,14 @@ use std::process::Command;
 use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::{Lab, update};
-use replab_recording::{messages, read_header};
+use replab_recording::read_header;
 use replab_report::Report;
 use replab_scenario::course::BUILT_IN;
 use replab_scenario::{Edition, SHIPPED};
 
 use crate::support::env::{Backend, TestEnv};
 use crate::support::recordings;
+use crate::support::recordings::messages;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

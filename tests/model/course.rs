@@ -10,7 +10,6 @@ use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_model::cluster::work::shop::ShopActivity;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
 use replab_model::{Lab, update};
-use replab_recording::messages;
 use replab_scenario::SHIPPED;
 use replab_scenario::recipes::SHIPPED_RECIPES;
 use replab_ui::input::keys::Key;
@@ -18,6 +17,7 @@ use replab_ui::input::keys::Key;
 use crate::readable::{reads, words};
 use crate::screens::{picture, press, view};
 use crate::support::models;
+use crate::support::recordings::messages;
 use crate::support::screen::shown_commands;
 
 /// The recorded lab when each of these steps begins, with the texts that the lesson has today.

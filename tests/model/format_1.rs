@@ -11,7 +11,9 @@ use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::{Effect, Msg};
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::{ExactStep, Lab, Stamp, update};
-use replab_recording::{FORMAT, RecordingIndex, format_1, messages};
+use replab_recording::RecordingIndex;
+
+use crate::support::recordings::messages;
 
 fn fixture(name: &str) -> Vec<u8> {
     fs::read(format!("{}/tests/recordings/format-1/{name}.replab", crate::ROOT)).unwrap()
@@ -102,9 +104,9 @@ const EXPECTED: [Expected; 3] = [
 fn old_recordings_reach_the_same_final_state() {
     for text in EXPECTED {
         let name = text.name;
-        let recording = format_1::migrate(fixture(name));
+        let recording = fixture(name);
         let (reel, end) = RecordingIndex::load(&recording).unwrap();
-        assert_eq!((&reel.damage, reel.header.replab_recording), (&None, FORMAT), "{name}");
+        assert_eq!((&reel.damage, reel.header.replab_recording), (&None, 1), "{name}");
         assert_eq!(
             (reel.last_message_at(), end.first_group().ledger.counts().acked),
             (text.last, text.acked),
@@ -142,7 +144,7 @@ fn old_operation_ids_match() {
         let mut model = Lab::default();
         let mut ordered = BTreeSet::new();
         let mut done = BTreeSet::new();
-        for (at, msg) in messages(&format_1::migrate(fixture(text.name))) {
+        for (at, msg) in messages(&fixture(text.name)) {
             if let Msg::Done(op, _) = &msg {
                 done.insert(*op);
             }
@@ -283,7 +285,7 @@ fn every_command_has_its_text() {
         .iter()
         .map(|(old, _)| format!("[7,{{\"Command\":[{old},{{\"Outside\":3}}]}}]\n"))
         .collect();
-    let read: Vec<Command> = messages(&format_1::migrate(old(true, &[lines])))
+    let read: Vec<Command> = messages(&old(true, &[lines]))
         .map(|(_, msg)| {
             if let Msg::Command(command, _) = msg {
                 command
@@ -301,7 +303,7 @@ fn every_command_has_its_text() {
 #[test]
 fn action_steps_are_unchanged() {
     let line = r#"[7,{"Done":[1,{"result":{"Ok":"Plain"},"steps":["s1: SELECT 1","docker kill replab-a-p","p: pg_rewind -P","s1: its data"]}]}]"#;
-    let recording = format_1::migrate(old(true, &[line.to_owned()]));
+    let recording = old(true, &[line.to_owned()]);
     let Some((_, Msg::Done(_, outcome))) = messages(&recording).next() else {
         panic!("it isn't there")
     };
@@ -322,12 +324,11 @@ fn action_steps_are_unchanged() {
 #[test]
 fn damaged_recording_opens_up_to_the_damage() {
     let whole = fixture("07-async-failover-loses");
-    let all: Vec<_> = messages(&format_1::migrate(whole.clone())).collect();
+    let all: Vec<_> = messages(&whole).collect();
     let cut = whole[..whole.len() * 2 / 3].to_vec();
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 0x55;
-    for (what, bytes) in [("cut off", cut), ("changed", changed)] {
-        let recording = format_1::migrate(bytes);
+    for (what, recording) in [("cut off", cut), ("changed", changed)] {
         let (reel, end) = RecordingIndex::load(&recording).unwrap();
         let damage = reel.damage.unwrap_or_default();
         assert!(
@@ -352,7 +353,7 @@ fn missing_end_marker_is_reported() {
         (true, vec![tick.clone()], false),
         (false, vec![tick], true),
     ] {
-        let (reel, _) = RecordingIndex::load(&format_1::migrate(old(marked, &members))).unwrap();
+        let (reel, _) = RecordingIndex::load(&old(marked, &members)).unwrap();
         assert_eq!(
             reel.damage.is_none(),
             is_whole,
@@ -372,16 +373,8 @@ fn unknown_messages_end_the_replay() {
         "[7,{\"Open\":{\"script\":{\"steps\":[{\"kind\":{\"Sql\":1}}]}}}]",
         "x",
     ] {
-        let recording = format_1::migrate(old(true, &["[7,\"Tick\"]".to_owned(), line.to_owned()]));
+        let recording = old(true, &["[7,\"Tick\"]".to_owned(), line.to_owned()]);
         let (reel, _) = RecordingIndex::load(&recording).unwrap();
         assert!(reel.damage.is_some(), "{line}");
-    }
-}
-
-#[test]
-fn other_files_are_unchanged() {
-    let today = format_1::migrate(fixture("01-first-steps"));
-    for bytes in [Vec::new(), b"hello".to_vec(), today] {
-        assert!(format_1::migrate(bytes.clone()) == bytes);
     }
 }

@@ -5,7 +5,6 @@ use replab_model::Lab;
 use replab_model::cluster::journal::{Actor, EntryKind, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};
@@ -131,7 +130,7 @@ fn screen_shows_the_highlighted_group() {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
     };
 
     let mut lab = crate::support::simulated::Lab {

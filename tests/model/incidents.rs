@@ -6,10 +6,10 @@ use std::fs;
 use replab_model::cluster::messages::Msg;
 use replab_model::lessons::script::StepKind;
 use replab_model::{Lab, Stamp, update};
-use replab_recording::messages;
 use replab_scenario::SHIPPED;
 
 use crate::screens::{picture, view};
+use crate::support::recordings::messages;
 
 fn recorded(lesson: &str) -> Vec<(Stamp, Msg)> {
     let file = fs::read(format!("{}/tests/recordings/{lesson}.replab", crate::ROOT)).unwrap();

@@ -3,7 +3,6 @@
 use replab_model::Lsn;
 use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
 use replab_model::cluster::nodes::setup::Setup;
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::diagnosis::explanation::Diagnosis;
 
@@ -75,13 +74,8 @@ fn there_is_no_other_repair_if_the_old_primary_has_nothing_of_its_own() {
 
 #[test]
 fn only_a_primary_that_restarts_from_older_data_has_gone_back() {
-    for (rules, checkpoint, has_gone_back) in [
-        (Rules::V7, 4_000, true),
-        (Rules::V7, 9_000, false),
-        (Rules::V6, 4_000, false),
-    ] {
+    for (checkpoint, has_gone_back) in [(4_000, true), (9_000, false)] {
         let mut lab = Lab::opened(1, None, 0);
-        lab.model.shared.rules = rules;
         lab.finish_startup();
         lab.observe("p", sample(Role::Primary, 9_000));
         lab.observe("s1", standby(9_000));
@@ -99,6 +93,6 @@ fn only_a_primary_that_restarts_from_older_data_has_gone_back() {
         let group = lab.model.first_group();
         let findings = group.findings_of(group.node(&name("p")).unwrap());
         let is_found = findings.iter().any(|finding| finding.symptom == Symptom::WentBack);
-        assert_eq!(is_found, has_gone_back, "{rules:?} {checkpoint}");
+        assert_eq!(is_found, has_gone_back, "{checkpoint}");
     }
 }

@@ -6,11 +6,11 @@ use std::fs;
 
 use replab_model::vocabulary::steps::join_steps;
 use replab_model::{Lab, LabStage, Model, update};
-use replab_recording::messages;
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 
 use crate::screens::{picture, view};
+use crate::support::recordings::messages;
 use crate::support::sentences::{assert_no_silent_cut, is_cut_silently};
 
 const SIZES: [(u16, u16); 4] = [(80, 24), (120, 35), (150, 42), (200, 50)];

@@ -10,12 +10,14 @@ use crate::architecture::{code, rust_files};
 const LAYERS: [&str; 6] = ["vocabulary", "cluster", "diagnosis", "commands", "lessons", "update"];
 
 /// Each file that uses a higher layer, and that layer.
-const EXCEPTIONS: [(&str, &str); 6] = [
+const EXCEPTIONS: [(&str, &str); 7] = [
     // These structs own all state, including that of the higher layers.
     ("cluster/state/group.rs", "diagnosis"),
     ("cluster/state/shared.rs", "lessons"),
     // Messages carry the lesson and its queries.
     ("cluster/messages.rs", "lessons"),
+    // A decision may be a step's score.
+    ("cluster/decisions.rs", "lessons"),
     // The lower layers ask about the lesson only here.
     ("cluster/state/lesson.rs", "lessons"),
     // Only the timeline knows when each write was acknowledged.

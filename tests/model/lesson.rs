@@ -7,12 +7,11 @@ mod homework;
 mod keys;
 mod presenter;
 mod queries;
-mod quotations;
 mod repair_tests;
 mod resuming;
 mod sql_answers;
+mod step_ends;
 mod texts;
-mod versions;
 mod your_turn;
 
 use replab_model::cluster::command::CommandOrigin;

@@ -15,7 +15,6 @@ use replab_model::cluster::primaries::shared_rows::{
     ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow,
 };
 use replab_model::cluster::primaries::subscriptions::SubscriptionState;
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
@@ -413,9 +412,8 @@ fn conflict_outcome_shows_both_values() {
 
 #[test]
 fn a_difference_stays_until_its_own_table_compares_clean() {
-    for (rules, compared, remaining) in [(Rules::V7, "other", 1), (Rules::V7, "mine", 0), (Rules::V6, "other", 0)] {
+    for (compared, remaining) in [("other", 1), ("mine", 0)] {
         let mut lab = masters(2, 0);
-        lab.model.shared.rules = rules;
         for (table, differing) in [("mine", 1), (compared, 0)] {
             lab.command(&format!("diff a b {table}"));
             lab.complete_last(OpOutput::Diffed(DiffResult {
@@ -425,7 +423,7 @@ fn a_difference_stays_until_its_own_table_compares_clean() {
                 ..DiffResult::default()
             }));
         }
-        assert_eq!(lab.model.shared.differences.len(), remaining, "{rules:?} {compared}");
+        assert_eq!(lab.model.shared.differences.len(), remaining, "{compared}");
     }
 }
 
@@ -628,17 +626,14 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
 
 #[test]
 fn skip_waits_briefly_for_the_log() {
-    for (rules, waits) in [(Rules::V3, false), (Rules::default(), true)] {
-        let mut lab = masters(2, 0);
-        lab.model.shared.rules = rules;
-        sample_all(&mut lab, 50, 3);
-        lab.command("skip a b");
-        assert_eq!(lab.count(&refusal_of("skip a b")), usize::from(!waits));
+    let mut lab = masters(2, 0);
+    sample_all(&mut lab, 50, 3);
+    lab.command("skip a b");
+    assert_eq!(lab.count(&refusal_of("skip a b")), 0);
 
-        lab.settle();
-        lab.wait_ms(3_000);
-        assert_eq!(lab.count(&refusal_of("skip a b")), 1);
-    }
+    lab.settle();
+    lab.wait_ms(3_000);
+    assert_eq!(lab.count(&refusal_of("skip a b")), 1);
 }
 
 #[test]

@@ -11,7 +11,6 @@ use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_model::cluster::patroni::{
     DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState, SynchronousMode,
 };
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::check_admission;
 use replab_report::Report;
@@ -118,14 +117,11 @@ fn the_rule_key_reaches_every_mode() {
 }
 
 #[test]
-fn two_rules_run_at_once_only_in_older_recordings() {
-    for (rules, running) in [(Rules::V5, 2), (Rules::default(), 1)] {
-        let mut lab = healthy_lab();
-        lab.model.shared.rules = rules;
-        lab.command("sync first 1 (s1, s2)");
-        lab.command("sync any 1 (s1, s2)");
-        assert_eq!(lab.model.shared.ops.values().filter(|op| !op.deferred).count(), running);
-    }
+fn a_rule_waits_for_the_one_before_it() {
+    let mut lab = healthy_lab();
+    lab.command("sync first 1 (s1, s2)");
+    lab.command("sync any 1 (s1, s2)");
+    assert_eq!(lab.model.shared.ops.values().filter(|op| !op.deferred).count(), 1);
 }
 
 #[test]
@@ -232,13 +228,8 @@ fn freeze_and_thaw_say_that_patroni_is_down() {
 #[test]
 fn freeze_and_thaw_do_not_wait_for_the_runtimes_event() {
     let down = NodeState::Exited(Some(1));
-    for (rules, before, frozen) in [
-        (Rules::default(), NodeState::Running, NodeState::Frozen),
-        (Rules::default(), down.clone(), down),
-        (Rules::V5, NodeState::Running, NodeState::Running),
-    ] {
+    for (before, frozen) in [(NodeState::Running, NodeState::Frozen), (down.clone(), down)] {
         let mut lab = healthy_lab();
-        lab.model.shared.rules = rules;
         let state = |lab: &Lab| lab.model.first_group().node(&name("s1")).unwrap().state.clone();
         lab.state("s1", before.clone());
         lab.command_ok("freeze s1");

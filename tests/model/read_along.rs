@@ -7,8 +7,9 @@ use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput, Playback};
 use replab_model::lessons::script::{Step, StepKind, StepProgress};
 use replab_model::{Lab, Stamp, update};
 use replab_pg::versions::major_of;
-use replab_recording::messages;
 use replab_scenario::Edition;
+
+use crate::support::recordings::messages;
 
 type Messages = Vec<(Stamp, Msg)>;
 

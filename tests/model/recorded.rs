@@ -10,12 +10,12 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use insta::assert_snapshot;
+use replab_model::Lab;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::messages::Effect;
 use replab_model::lessons::script::{Script, Step};
-use replab_model::{Lab, update};
 use replab_pg::versions::major_of;
-use replab_recording::{FORMAT, read_chunk, read_header, shipped};
+use replab_recording::{entries, shipped};
 use replab_report::Report;
 use replab_scenario::{Edition, SHIPPED};
 
@@ -37,21 +37,12 @@ fn action_of(effect: &Effect) -> Option<String> {
 
 /// The current model after a recording's messages, and all the actions it started.
 fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
-    let (header, mut from) = read_header(recording).unwrap();
-    assert_eq!(
-        header.replab_recording, FORMAT,
-        "it is of another format: record it again"
-    );
     let mut lab = Lab::default();
     let mut actions = Vec::new();
-
-    while from < recording.len() {
-        let part = read_chunk(&recording[from..]).unwrap();
-        for (at, msg) in part.messages {
-            actions.extend(update(&mut lab, at, msg).iter().filter_map(action_of));
-        }
-        from += part.len;
+    for entry in entries(recording) {
+        actions.extend(entry.apply_to(&mut lab).effects.iter().filter_map(action_of));
     }
+    assert_eq!(lab.shared.drifted_at, None);
     (lab, actions)
 }
 

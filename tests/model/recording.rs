@@ -1,6 +1,8 @@
 //! Tests of writing, reading, corrupting and seeking recordings, without a server.
 
 mod as_scenario;
+mod decisions;
+mod migration;
 mod passwords;
 
 use std::io::Write as _;
@@ -13,13 +15,11 @@ use replab_model::cluster::command::{Command, CommandOrigin, LabCommand};
 use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::{Lab, NodeName, OpId, Stamp, update};
 use replab_recording::keyframes::{MAX_KEYFRAME_BYTES, RecordingSource as _};
 use replab_recording::{
-    ChainLink, ChunkLocation, FORMAT, Header, Home, RecordingChunk, RecordingError, RecordingIndex, RecordingPlayer,
-    encode_header, read_header,
+    ChunkLocation, FORMAT, Header, Home, RecordingError, RecordingIndex, RecordingPlayer, encode_header, read_header,
 };
 
 fn lab_config(standbys: u32) -> LabConfig {
@@ -33,7 +33,7 @@ fn lab_config(standbys: u32) -> LabConfig {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
-        rules: Rules::default(),
+        old_rules: None,
     }
 }
 
@@ -91,25 +91,12 @@ fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
 }
 
 fn encode_recording(messages: &[(Stamp, Msg)]) -> Vec<u8> {
-    let mut bytes = encode_header(&Header {
+    let header = Header {
         replab_recording: FORMAT,
         lab: "lab".into(),
         ..Header::default()
-    });
-    let mut chunk = RecordingChunk::default();
-    let mut chain = ChainLink::after_header(&bytes);
-
-    for (n, (at, msg)) in messages.iter().enumerate() {
-        let is_full = chunk.push_and_check_full(*at, msg).unwrap();
-        if is_full || n + 1 == messages.len() {
-            let (_, member) = chunk.take_compressed(0, &chain).unwrap();
-            chain.advance_past(&member);
-            bytes.extend(member);
-        }
-    }
-
-    bytes.extend(chain.encode_end_of_recording());
-    bytes
+    };
+    crate::support::recordings::encode(&header, messages)
 }
 
 fn replay_until(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
@@ -330,7 +317,10 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
 
             let (index, model) = RecordingIndex::load(&chunks.concat()).unwrap();
             let damage = index.damage.unwrap_or_default();
-            let reported = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
+            let reported = ["out of order", "after the end"]
+                .iter()
+                .any(|words| damage.contains(words))
+                || (what == "missing" && damage.contains("no end"));
             assert!(reported, "{what} at {at}: {damage}");
             assert!(
                 is_model_of_prefix(&model, &messages),

@@ -147,7 +147,7 @@ fn statement_styles_are_compared_on_screen() {
         notes: vec!["Each way has a connection of its own.".into()],
     };
     lab.command("compare statements");
-    lab.complete_last(OpOutput::Compared(table));
+    lab.complete_last(OpOutput::Measured(table));
     assert_eq!(lab.last_kind(), result_of("compare statements"));
 
     for (width, height) in [(80, 24), (160, 45)] {

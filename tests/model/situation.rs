@@ -3,7 +3,6 @@
 use replab_model::cluster::messages::{HandoverResult, InFlight, Milestone, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::setup::Setup;
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::cluster::work::verdict::Verdict;
@@ -169,9 +168,8 @@ fn servers_keep_their_rows_and_only_the_old_primary_has_wal_beyond_the_fork() {
 }
 
 /// The commits take 600 ms, until one of them has waited for so long.
-fn slow_commits(rules: Rules, age_us: u64) -> Story {
+fn slow_commits(age_us: u64) -> Story {
     let mut story = healthy();
-    story.lab.model.shared.rules = rules;
     for (commits, age_us) in [(1, 0), (0, 100_000), (0, 350_000), (0, age_us)] {
         story.lab.msg(Msg::Pulse(WriterPulse {
             interval_us: 250_000,
@@ -192,26 +190,19 @@ fn slow_commits(rules: Rules, age_us: u64) -> Story {
 
 #[test]
 fn a_commit_that_takes_as_long_as_usual_is_not_blocked() {
-    assert_eq!(situation(&slow_commits(Rules::default(), 590_000)), Situation::Ok);
-    let overdue = situation(&slow_commits(Rules::default(), 1_500_000));
+    assert_eq!(situation(&slow_commits(590_000)), Situation::Ok);
+    let overdue = situation(&slow_commits(1_500_000));
     assert!(matches!(overdue, Situation::Blocked { commits: 1, .. }), "{overdue:?}");
 }
 
 #[test]
 fn commits_of_a_dead_primary_are_not_blocked_on_its_successor() {
-    for (rules, stays_blocked) in [(Rules::V6, true), (Rules::default(), false)] {
-        let mut story = cut_off(true);
-        story.lab.model.shared.rules = rules;
-        assert!(matches!(situation(&story), Situation::Blocked { .. }));
+    let mut story = cut_off(true);
+    assert!(matches!(situation(&story), Situation::Blocked { .. }));
 
-        // The writer doesn't report between the crash and the promotion.
-        story.command("kill p").promote("s1");
-        match situation(&story) {
-            Situation::Blocked { .. } if stays_blocked => {}
-            Situation::FailedOver(..) if !stays_blocked => {}
-            other => panic!("{rules:?}: {other:?}"),
-        }
-    }
+    // The writer doesn't report between the crash and the promotion.
+    story.command("kill p").promote("s1");
+    assert!(matches!(situation(&story), Situation::FailedOver(..)));
 }
 
 /// The clients already write to s1, while the failover is still repointing s2. Returns the failover's operation too.
@@ -277,49 +268,38 @@ fn a_verify_that_could_not_count_says_why() {
 }
 
 #[test]
-fn a_slow_commit_blocks_the_clients_lane_only_in_older_recordings() {
-    for (rules, is_blocked) in [(Rules::V5, true), (Rules::default(), false)] {
-        let story = slow_commits(rules, 590_000);
-        let mut lanes = story.lab.model.groups[0].incidents.lanes.iter();
-        assert_eq!(lanes.any(|lane| lane.state() == LaneState::Blocked), is_blocked);
-    }
+fn a_slow_commit_does_not_block_the_clients_lane() {
+    let story = slow_commits(590_000);
+    let mut lanes = story.lab.model.groups[0].incidents.lanes.iter();
+    assert!(!lanes.any(|lane| lane.state() == LaneState::Blocked));
 }
 
 /// s1 has been promoted while p keeps running, and s2 is still streaming from p.
-fn standby_of_the_old_primary(rules: Rules) -> Story {
+fn standby_of_the_old_primary() -> Story {
     let mut story = healthy();
-    story.lab.model.shared.rules = rules;
     story.promote("s1").run(4);
     story
 }
 
 #[test]
 fn a_standby_of_the_old_primary_has_a_problem_and_no_known_lag() {
-    for (rules, can_rejoin) in [(Rules::V5, false), (Rules::default(), true)] {
-        let story = standby_of_the_old_primary(rules);
-        let model = story.lab.model.first_group();
-        let findings = model.findings_of(model.node(&name("s2")).unwrap());
-        assert!(findings.iter().any(|finding| finding.symptom == Symptom::FollowsRival));
-        assert!(model.lags().iter().all(|status| status.behind.is_none()));
+    let story = standby_of_the_old_primary();
+    let model = story.lab.model.first_group();
+    let findings = model.findings_of(model.node(&name("s2")).unwrap());
+    assert!(findings.iter().any(|finding| finding.symptom == Symptom::FollowsRival));
+    assert!(model.lags().iter().all(|status| status.behind.is_none()));
 
-        let admission = check_admission(model, &"rejoin s2".parse().unwrap());
-        assert_eq!(admission.is_ok(), can_rejoin, "{rules:?}: {admission:?}");
-    }
+    let admission = check_admission(model, &"rejoin s2".parse().unwrap());
+    assert!(admission.is_ok(), "{admission:?}");
 }
 
 #[test]
 fn a_standby_that_has_just_left_the_old_primary_is_not_said_to_diverge_from_that() {
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
-    for (rules, is_reported) in [(Rules::V5, true), (Rules::default(), false)] {
-        let mut story = standby_of_the_old_primary(rules);
-        story.lab.model.groups[0].nodes[2].sample.as_mut().unwrap().setup = Some(Setup::default());
-        let logged = NodeObservation::Log(vec![LogLine::new("LOG", text)]);
-        story.lab.msg(Msg::Observed(Observation::Node(name("s2"), logged)));
-        let model = story.lab.model.first_group();
-        assert_eq!(
-            model.has_diverged(model.node(&name("s2")).unwrap()),
-            is_reported,
-            "{rules:?}"
-        );
-    }
+    let mut story = standby_of_the_old_primary();
+    story.lab.model.groups[0].nodes[2].sample.as_mut().unwrap().setup = Some(Setup::default());
+    let logged = NodeObservation::Log(vec![LogLine::new("LOG", text)]);
+    story.lab.msg(Msg::Observed(Observation::Node(name("s2"), logged)));
+    let model = story.lab.model.first_group();
+    assert!(!model.has_diverged(model.node(&name("s2")).unwrap()));
 }

@@ -10,7 +10,6 @@ use replab_model::diagnosis::incident::diagram::BracketKind;
 use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::lessons::script::HighlightTarget;
 use replab_model::{Lab, Stamp, update};
-use replab_recording::messages;
 use replab_report::{Report, ReportFormat};
 use replab_ui::Glyphs;
 use replab_ui::input::keys::Key;
@@ -19,6 +18,7 @@ use replab_ui::view::{Panel, Past, View};
 use story::{Story, failover, split_brain};
 
 use crate::screens::{picture, press, view};
+use crate::support::recordings::messages;
 use crate::support::screen::at_panel;
 
 fn zoomed(lab: &Lab, panel: Panel, size: (u16, u16)) -> String {

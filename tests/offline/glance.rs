@@ -25,7 +25,7 @@ fn replay(name: &str, from_s: u64, mut look: impl FnMut(&Lab, &mut View)) {
     let mut lab = Lab::default();
     let mut view = view();
 
-    for (at, msg) in replab_recording::messages(&fs::read(path).unwrap()) {
+    for (at, msg) in crate::support::recordings::messages(&fs::read(path).unwrap()) {
         if let Msg::Open(config) = &msg {
             prepare_view(&mut view, &config.topology, config.readers.is_some()).unwrap();
         }

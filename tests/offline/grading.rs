@@ -19,14 +19,16 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use replab_homework::replay_hand_in;
+use replab_model::cluster::decisions::Decision;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::{HandIn, Solver, StepKind, StepRecord};
-use replab_recording::{FORMAT, Header, encode_header};
+use replab_recording::{Entry, FORMAT, Header, encode_header, entries, read_header};
 use serde_json::{Value, json};
 
 use crate::support::hand_ins::encode_hand_in;
 use crate::support::homework::{LESSON, copy_of};
 use crate::support::lesson_lab::Lab;
+use crate::support::recordings::encode_entries;
 
 /// The hand-in of a lab that was started on this day.
 fn hand_in(name: &str, day: u32, lab: &Lab) -> Vec<u8> {
@@ -192,7 +194,7 @@ fn a_platforms_export_is_graded_and_its_problems_are_named() {
     // What the decompressor calls a cut file is its own business.
     let lines = text
         .lines()
-        .map(|line| line.split_once(" can't be read (").map_or(line, |(start, _)| start));
+        .map(|line| line.split_once(" is damaged: ").map_or(line, |(start, _)| start));
     insta::assert_snapshot!("grade_table", lines.collect::<Vec<_>>().join("\n"));
 }
 
@@ -244,22 +246,24 @@ fn results_come_from_the_teachers_lesson() {
         assert!(LESSON.contains(from));
         Lab::play_homework(&copy_of(&LESSON.replace(from, to)).text, choice, 0)
     };
-    let mut forged = Lab::of_file(&copy, true);
+    let opened = hand_in("d stored", 4, &Lab::of_file(&copy, true));
+    let mut forged: Vec<Entry> = entries(&opened).collect();
 
-    if let (_, Msg::Open(config)) = &mut forged.text[0] {
+    if let Msg::Open(config) = &mut forged[0].msg {
         let full = StepRecord {
             first_answer: Some(1),
             solved_by: Some(Solver::Learner),
             ..StepRecord::default()
         };
         config.script.as_mut().unwrap().learner.steps = (0..5).map(|step| (step, full)).collect();
+        forged[0].decisions = Some(vec![Decision::Scored { step: 0, record: full }]);
     }
 
     let desk = Desk::new(&[
         ("a", hand_in("a key", 1, &edited("answer = 2", "answer = 1", 0))),
         ("b", hand_in("b goal", 2, &edited("= frozen", "= running", 1))),
         ("c", hand_in("c points", 3, &edited("points = 3", "points = 300", 1))),
-        ("d", hand_in("d stored", 4, &forged)),
+        ("d", encode_entries(&read_header(&opened).unwrap().0, &forged)),
         ("e", hand_in("e choices", 5, &edited("\"this\"", "\"this\", \"no\"", 1))),
     ]);
     let changed = ["changed_lesson"];
@@ -287,7 +291,10 @@ fn a_shipped_lesson_needs_no_lesson_file() {
         "/tests/recordings/41-commits-hang.replab"
     ))
     .unwrap();
-    let mut messages: Vec<_> = replab_recording::messages(&bytes).collect();
+    // A learner's lab would wait at the first text, so it wouldn't run the later commands.
+    let is_result_of_command = |msg: &Msg| matches!(msg, Msg::Done(id, _) if id.0 > 0);
+    let all = crate::support::recordings::messages(&bytes);
+    let mut messages: Vec<_> = all.take_while(|(_, msg)| !is_result_of_command(msg)).collect();
     if let (_, Msg::Open(config)) = &mut messages[0] {
         let mut script = replab_scenario::load("41").unwrap().script;
         script.interactive = true;
@@ -336,7 +343,7 @@ fn names_stay_text_everywhere() {
     assert!(!text.contains(['\x1b', '\u{202e}']) && text.contains("=1+1"), "{text}");
     let read = |name: &str| fs::read_to_string(desk.path().join(name)).unwrap();
     let csv = read("g.csv");
-    assert!(csv.starts_with("\u{feff}\"Student\",\"hw: points (of 5)\","), "{csv}");
+    assert!(csv.starts_with("\u{feff}Student,hw: points (of 5),"), "{csv}");
     let cells = [
         "'=1+1",
         "'+1",
@@ -344,13 +351,13 @@ fn names_stay_text_everywhere() {
         "'@SUM(A1)",
         "a;'=1+1",
         "<b>x</b>",
-        "O\"\"Neil, P.",
+        "\"O\"\"Neil, P.\"",
         "'007",
         "'1-2",
         "4711",
     ];
     for cell in cells {
-        assert!(csv.contains(&format!("\r\n\"{cell}\",5,0,0,yes,5,")), "{cell} in {csv}");
+        assert!(csv.contains(&format!("\r\n{cell},5,0,0,yes,5,")), "{cell} in {csv}");
     }
 
     let html = read("g.html");
@@ -362,7 +369,7 @@ fn names_stay_text_everywhere() {
     );
     assert_eq!(read("g.json"), desk.stdout("grade in --json --lesson hw.toml"));
     desk.stdout("grade in --lesson hw.toml --report g.csv --semicolons");
-    assert!(read("g.csv").contains("\r\n\"4711\";5;0;0;yes;5;"));
+    assert!(read("g.csv").contains("\r\n4711;5;0;0;yes;5;"));
 }
 
 #[test]
@@ -401,7 +408,7 @@ fn damage_is_always_noticed_and_never_adds_points() {
 #[test]
 fn decompression_bombs_are_refused() {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    encoder.write_all(&vec![b'\n'; 9 << 20]).unwrap();
+    encoder.write_all(&vec![b'\n'; 65 << 20]).unwrap();
     let bomb = encoder.finish().unwrap();
     assert!(replay_hand_in(&bomb).is_none());
     let header = encode_header(&Header {
@@ -531,9 +538,9 @@ fn students_are_identified_by_the_platform() {
     let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
 
     for end in [
-        "\"Platform name\",\"Platform ID\",\"Assigned, on time (of 5)\",\"Assigned, late\"",
-        "\"Zoë Müller\",\"13\",5,0",
-        "\"leebo\",\"77\",5,0",
+        "Platform name,Platform ID,\"Assigned, on time (of 5)\",\"Assigned, late\"",
+        "Zoë Müller,13,5,0",
+        "leebo,77,5,0",
     ] {
         assert!(csv.contains(&format!(",{end}\r\n")), "{csv}");
     }

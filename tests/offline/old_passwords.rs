@@ -7,11 +7,12 @@ use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::lessons::script::HandIn;
-use replab_recording::{RecordingIndex, rewrite};
+use replab_recording::{Entry, Header, RecordingIndex, entries, read_header, rewrite};
 
 use crate::support::hand_ins::encode_hand_in;
 use crate::support::homework::{LESSON, copy_of};
 use crate::support::lesson_lab::Lab;
+use crate::support::recordings::encode_entries;
 
 const PASSWORD: &str = "madeup1";
 
@@ -32,7 +33,16 @@ fn old_hand_in() -> Vec<u8> {
         name: "Ada".into(),
         fingerprint: copy_of(LESSON).fingerprint,
     };
-    encode_hand_in(&student, "lab", "2026-01-01T10:00:00Z", &lab.text)
+    let file = encode_hand_in(&student, "lab", "2026-01-01T10:00:00Z", &lab.text);
+    let header = Header {
+        replab_recording: 2,
+        ..read_header(&file).unwrap().0
+    };
+    let undecided = entries(&file).map(|entry| Entry {
+        decisions: None,
+        ..entry
+    });
+    encode_entries(&header, &undecided.collect::<Vec<_>>())
 }
 
 #[test]
@@ -71,7 +81,7 @@ fn masking_neither_hides_damage_nor_causes_any() {
     };
 
     for bytes in [&whole[..], &whole[..whole.len() - 30], &whole[..whole.len() - 150]] {
-        let masked = rewrite::without_passwords(bytes);
+        let masked = rewrite::without_passwords(bytes.to_vec());
         assert_ne!(masked, bytes);
         assert_eq!(state(&masked), state(bytes));
     }
@@ -90,6 +100,6 @@ fn a_lessons_own_passwords_stay_in_its_recording() {
             env!("CARGO_MANIFEST_DIR")
         ))
         .unwrap();
-        assert!(rewrite::without_passwords(&bytes) == bytes, "{lesson}");
+        assert!(rewrite::without_passwords(bytes.clone()) == bytes, "{lesson}");
     }
 }

@@ -9,8 +9,10 @@ use std::sync::Mutex;
 use replab::app::page::{SHADES, SIZE, render_recording_page};
 use replab_model::Lab;
 use replab_model::lessons::script::{Script, StepKind};
-use replab_recording::{RecordingIndex, messages, read_header, shipped};
+use replab_recording::{RecordingIndex, read_header, shipped};
 use replab_scenario::SHIPPED;
+
+use crate::support::recordings::messages;
 
 /// What a lesson may take on average, in bytes.
 const BYTES: usize = 60_000;
@@ -30,7 +32,7 @@ fn read(page: &str) -> String {
         .split('<')
         .filter_map(|tag| Some(tag.split_once('>')?.1))
         .collect::<String>();
-    let signs = ["&lt;", "&gt;", "&amp;", "&quot;", "&#39;"];
+    let signs = ["&lt;", "&gt;", "&amp;", "&quot;", "&#x27;"];
     letters(&signs.iter().fold(texts, |text, sign| text.replace(sign, "")))
 }
 

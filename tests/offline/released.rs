@@ -1,5 +1,5 @@
-//! Released names, lesson fragments and recordings keep working. `tests/released/COMMIT` lists the names of a released
-//! commit, one on each line. When a name changes, the old one becomes an alias.
+//! What the manual shows keeps working, and what people have stored keeps opening.
+//! `tests/released/documented-names.txt` has a kind and a name on each line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,41 +10,36 @@ use clap::CommandFactory as _;
 use replab::app::Reply;
 use replab::cli::Cli;
 use replab_exam::{ExamReport, TrialReport};
+use replab_homework::SavedAttempt;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::work::exam::Trial;
-use replab_model::lessons::condition::Condition;
+use replab_model::lessons::condition::QUANTITIES;
+use replab_model::lessons::script::Bookmark;
 use replab_recording::RecordingIndex;
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::{Report, SideReport};
 use replab_scenario::{Consent, Edition, Severity, StudentCopy, released};
-use replab_ui::class::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const RELEASES: [&str; 11] = [
-    "516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec", "e77a63f5", "901b8b00", "02284adf", "535975fd",
-    "a266514c", "6d6c0c47",
-];
+const LAST_RELEASE: &str = "6d6c0c47";
 
-/// Asserts that every name of this kind that a release up to 0.3.0 had still exists.
+/// Asserts that every documented name of this kind exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
-    for commit in RELEASES.into_iter().take_while(|commit| *commit != "6d6c0c47") {
-        let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
-        let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
-        assert!(
-            released.lines().count() > 20 && gone.is_empty(),
-            "{kind} of {commit} that are gone: {gone:#?}"
-        );
-    }
+    let lines = include_str!("../released/documented-names.txt").lines();
+    let names: Vec<&str> = lines
+        .filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' '))
+        .collect();
+    let gone: Vec<&&str> = names.iter().filter(|name| !exists(name)).collect();
+    assert!(names.len() > 20 && gone.is_empty(), "{kind}: {gone:#?}");
 }
 
 /// A teacher can only ask students to upgrade if `--version` tells the releases apart.
 #[test]
 fn the_version_is_newer_than_that_of_the_last_release() {
     let numbers = |version: &str| -> Vec<u32> { version.split('.').map(|part| part.parse().unwrap()).collect() };
-    let last = RELEASES[RELEASES.len() - 1];
-    let report = fs::read(format!("{ROOT}/tests/recordings/format-2/sandbox-{last}.json")).unwrap();
+    let report = fs::read(format!("{ROOT}/tests/recordings/format-2/sandbox-{LAST_RELEASE}.json")).unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
 
     let released = numbers(report["replab"].as_str().unwrap());
@@ -53,21 +48,15 @@ fn the_version_is_newer_than_that_of_the_last_release() {
 
 #[test]
 fn lessons_have_their_names() {
-    assert_kept("lessons", |name| replab_scenario::load(name).is_ok());
+    assert_kept("lesson", |name| replab_scenario::load(name).is_ok());
 }
 
 #[test]
 fn every_lesson_file_of_every_release_is_valid_without_consent() {
-    for release in RELEASES {
-        let names = fs::read_to_string(format!("{ROOT}/tests/released/{release}/lessons.txt")).unwrap();
-        for name in names.lines().map(replab_scenario::resolve_renamed_lesson) {
-            let mut lessons = released::lessons().iter();
-            let lesson = lessons.find(|lesson| lesson.release == release && lesson.name == name);
-            let text = &lesson.unwrap_or_else(|| panic!("{release} lacks {name}")).text;
-
-            let parsed = replab_scenario::parse(name, text).unwrap_or_else(|why| panic!("{release}: {why}"));
-            assert!(!parsed.script.limits_learner_sql, "{release}: {name}");
-        }
+    assert!(released::lessons().iter().any(|lesson| lesson.release == LAST_RELEASE));
+    for released::ReleasedLesson { release, name, text } in released::lessons() {
+        let parsed = replab_scenario::parse(name, text).unwrap_or_else(|why| panic!("{release}: {why}"));
+        assert!(!parsed.script.limits_learner_sql, "{release}: {name}");
     }
 }
 
@@ -130,12 +119,14 @@ fn a_released_copy_for_students_needs_no_consent_until_it_is_edited() {
 
 #[test]
 fn commands_are_read() {
-    assert_kept("commands", |text| text.parse::<Command>().is_ok());
+    assert_kept("command", |text| text.parse::<Command>().is_ok());
 }
 
 #[test]
-fn conditions_are_read() {
-    assert_kept("conditions", |text| text.parse::<Condition>().is_ok());
+fn conditions_have_their_quantities() {
+    assert_kept("quantity", |name| {
+        QUANTITIES.iter().any(|quantity| quantity.name == name)
+    });
 }
 
 /// Whether the command line knows `up`, `up --standbys`, `-q` or `--runtime=docker`.
@@ -170,7 +161,7 @@ fn is_known(line: &str) -> bool {
 
 #[test]
 fn the_command_line_knows_its_words() {
-    assert_kept("flags", is_known);
+    assert_kept("option", is_known);
     assert!(!is_known("up --banana") && !is_known("banana") && !is_known("--runtime=banana"));
 }
 
@@ -188,7 +179,7 @@ fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
 fn lesson_files_have_their_fields() {
     let mut today = BTreeSet::new();
     fields(&replab_scenario::lesson_json_schema(), "", &mut today);
-    assert_kept("fields", |field| today.contains(field));
+    assert_kept("field", |field| today.contains(field));
 }
 
 /// Some objects have a key for each client. Which clients occur is data, and differs between recordings.
@@ -273,8 +264,6 @@ fn json_has_its_fields() {
             json!({ "chaos": chaos, "sides": [side], "undelivered": [undelivered] }),
         ),
         ("do", json!(Reply::default())),
-        ("notes", json!(Notes::default())),
-        ("doctor", printed(&["doctor"], home.path())),
         ("list", printed(&["list"], home.path())),
         ("list-recordings", printed(&["list", "--recordings"], home.path())),
         ("check", printed(&["check", &mistakes], home.path())),
@@ -285,67 +274,27 @@ fn json_has_its_fields() {
     assert_kept("json", |field| today.contains(without_client_id(field)));
 }
 
-/// Lessons match parts of messages. Today's lessons and cases, which are played on real servers, must still match each
-/// released part. Parts of the server log aren't listed: PostgreSQL writes those.
+/// The digest is what 0.4.0 stored for this lesson, whose commands and conditions it spelled differently.
 #[test]
-fn released_text_fragments_are_still_played() {
-    let files = ["scenarios", "tests/cases"]
-        .into_iter()
-        .flat_map(|dir| fs::read_dir(format!("{ROOT}/{dir}")).unwrap());
-    let played: String = files
-        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
-        .collect();
-    let fragments = fs::read_to_string(format!("{ROOT}/tests/released/fragments.txt")).unwrap();
-    let missing: Vec<&str> = fragments
-        .lines()
-        .filter(|fragment| !played.contains(fragment))
-        .collect();
-    assert!(fragments.lines().count() > 10 && missing.is_empty(), "{missing:#?}");
-}
-
-#[test]
-fn lessons_with_released_field_names_parse_identically() {
-    let mut renamed = BTreeSet::new();
-    for (name, text) in replab_scenario::SHIPPED {
-        let mut released = (*text).to_owned();
-        for (alias, standard) in replab_scenario::fields::ALIASES {
-            if text.contains(&format!("\n{standard} = ")) {
-                renamed.insert(alias);
-            }
-            released = released.replace(&format!("\n{standard} = "), &format!("\n{alias} = "));
-        }
-
-        if released != *text {
-            let parse = |text| replab_scenario::parse_with(name, text, Edition::default(), Consent::Given);
-            let [old, new] = [released.as_str(), text].map(|text| parse(text).unwrap());
-            assert!(
-                old.script.steps == new.script.steps && old.topology == new.topology,
-                "{name}"
-            );
-        }
-    }
-
-    assert_eq!(renamed.len(), replab_scenario::fields::ALIASES.len(), "{renamed:?}");
-}
-
-#[test]
-fn a_field_next_to_its_alias_is_an_error() {
-    let lesson = "title = 't'\nsummary = 's'\n[[step]]\nobserve = 'New'\n";
-    assert!(replab_scenario::parse("one", lesson).is_ok());
-    assert!(replab_scenario::parse("both", &format!("{lesson}look = 'Old'\n")).is_err());
-}
-
-#[test]
-fn recordings_keep_the_released_spelling() {
-    let command: Command = "conflict-policy last-writer".parse().unwrap();
-    assert_eq!("settle last-writer".parse(), Ok(command.clone()));
+fn a_saved_attempt_still_identifies_its_task() {
+    const LESSON: &str = r#"
+title = "T"
+summary = "S"
+cluster.node = [{name="a",group="a"},{name="b",group="b"}]
+cluster.subscription = [{ from = "a", to = "b" }, { from = "b", to = "a" }]
+step = [
+    { do = "conflict-policy last-writer", you = true, done = "streaming_subscriptions(a) = 1" },
+    { sql = "SELECT 'discarded'", on = "a", value = "discarded" },
+    { wait = "subscription_lag(a) < 5s" },
+    { task = "T", goal = ["unexpected_rows(a) = 0", "discarded(a) = 0"], forbid = "rejoin_method(a) = rewound" },
+]
+"#;
+    let script = replab_scenario::parse("t", LESSON).unwrap().script;
+    let saved = json!(SavedAttempt::new(Bookmark::default(), Some(&script)));
     assert_eq!(
-        (command.to_string().as_str(), json!(command)),
-        ("conflict-policy last-writer", json!("settle last-writer"))
+        saved["outline"]["goals"][0]["digest"],
+        "af3b85b00f4d452d2f6934b4a617909c8e56c4ceb60544cd32d6178a42bcc711"
     );
-    let condition: Condition = "rejoin_method(p) = rewound".parse().unwrap();
-    assert_eq!(json!(condition), json!("came_back(p) = rewound"));
-    assert_eq!("strays=0".parse::<Condition>(), "unexpected_rows=0".parse());
 }
 
 /// Fields whose values are sentences, which may be reworded, and the version of the program.
@@ -511,7 +460,9 @@ fn assert_same_grades(release: &str, options: &[&str]) {
     assert_same_values(&format!("{folder}/grade.json"), &grades);
     for file in ["grades.csv", "gradebook.csv"] {
         let released = fs::read_to_string(format!("{folder}/{file}")).unwrap();
-        assert_eq!(fs::read_to_string(out.path().join(file)).unwrap(), released, "{file}");
+        let today = fs::read_to_string(out.path().join(file)).unwrap();
+        // Releases up to 0.4.0 quoted every text.
+        assert_eq!(today.replace('"', ""), released.replace('"', ""), "{file}");
     }
 }
 

@@ -65,14 +65,10 @@ fn read_only_refuses_changes_before_they_start() {
 }
 
 #[test]
-fn option_without_effect_gets_one_warning() {
+fn option_without_effect_is_refused() {
     let dir = tempdir().unwrap();
-    let (code, out, err) = replab(dir.path(), "check 01 --image nope --record x");
-    assert_eq!((code, out, String::new()), replab(dir.path(), "check 01"));
-    assert_eq!(
-        (code, err.as_str()),
-        (0, "replab: warning: --image, --record have no effect on check\n")
-    );
+    let (code, _, err) = replab(dir.path(), "check 01 --image nope --record x");
+    assert!(code == 2 && err.contains("--image, --record"), "{err}");
 }
 
 #[test]

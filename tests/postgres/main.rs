@@ -23,6 +23,7 @@ mod docker_runtime;
 mod facts;
 mod failover;
 mod generated;
+mod history;
 mod lab;
 mod links;
 mod marked_write;

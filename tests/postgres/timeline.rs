@@ -8,9 +8,10 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::ledger::Ack;
 use replab_model::diagnosis::incident::diagram::BracketKind;
 use replab_model::{Model, Stamp};
-use replab_recording::{RecordingIndex, messages};
+use replab_recording::RecordingIndex;
 
 use crate::support::harness::Harness;
+use crate::support::recordings::messages;
 
 fn acked(model: Model) -> u64 {
     model.ledger.counts().acked

@@ -222,11 +222,20 @@ impl TestEnv {
     pub fn replab(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
         command.envs(self.env()).args(words);
-        // These would warn that the backend's options have no effect.
-        if !matches!(words.first(), Some(&("do" | "env" | "psql" | "shell"))) {
-            command.args(self.backend.args());
+        // These would pass the options on to their program or their lab command.
+        if !matches!(words.first(), Some(&("do" | "psql" | "shell"))) {
+            command.args(self.backend_args_for(words));
         }
         command
+    }
+
+    /// The options that select the backend, unless this command line would refuse them.
+    pub fn backend_args_for(&self, words: &[&str]) -> Vec<String> {
+        let args = self.backend.args();
+        let line = ["replab"].into_iter().chain(args.iter().map(String::as_str));
+        let parsed = replab::cli::build_clap_command().try_get_matches_from(line.chain(words.iter().copied()));
+        let is_refused = parsed.is_ok_and(|matches| replab::cli::refuse_unused_options(&matches).is_err());
+        if is_refused { Vec::new() } else { args }
     }
 
     /// The ids of labs that a process owns.

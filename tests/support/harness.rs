@@ -18,7 +18,6 @@ use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::commands::admit::check_admission;
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::ids::OpId;
@@ -231,7 +230,7 @@ impl Harness {
             writer,
             readers: None,
             disk_floor: 0,
-            rules: Rules::default(),
+            old_rules: None,
         };
 
         let mut harness = Self {

@@ -35,7 +35,7 @@ points = 3
 [[step]]
 note = "presenter only"
 [[step]]
-way = 1
+solution = 1
 do = "clients ${secret}"
 [[step]]
 chapter = "End"

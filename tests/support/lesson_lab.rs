@@ -5,7 +5,6 @@ use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutpu
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::lessons::script::{Experiment, QueryRun, Script};
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{NodeName, Stamp, update};
@@ -54,7 +53,7 @@ impl Lab {
             writer: WriterPlan::default(),
             readers: None,
             disk_floor: 0,
-            rules: Rules::default(),
+            old_rules: None,
         };
 
         let mut lab = Self {

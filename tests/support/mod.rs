@@ -17,6 +17,7 @@ pub mod images;
 pub mod journal;
 pub mod lessons;
 pub mod models;
+pub mod outcomes;
 pub mod patroni;
 pub mod pgserver;
 pub mod phrases;

@@ -8,6 +8,7 @@ pub mod journal;
 pub mod lesson_lab;
 pub mod models;
 pub mod mutate;
+pub mod outcomes;
 pub mod recordings;
 pub mod screen;
 pub mod sentences;

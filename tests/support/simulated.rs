@@ -12,7 +12,6 @@ use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::rules::Rules;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Group, Lsn, NodeName, Stamp, update};
 
@@ -74,7 +73,7 @@ impl Lab {
             writer: WriterPlan::default(),
             readers: None,
             disk_floor,
-            rules: Rules::default(),
+            old_rules: None,
         };
         JOURNALS.with_borrow_mut(|text| text.push('\n'));
         lab.msg(Msg::Open(Box::new(opening)));

@@ -104,7 +104,7 @@ impl Terminal {
 
     /// The same with more in its environment.
     pub fn start_in(env: &TestEnv, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
-        let backend = env.backend.args();
+        let backend = env.backend_args_for(words);
         let words: Vec<&str> = words
             .iter()
             .copied()
@@ -115,7 +115,7 @@ impl Terminal {
 
     /// Starts the program as a shell job, so that it can be resumed after a stop.
     pub fn start_as_job(env: &TestEnv, words: &[&str], size: (u16, u16)) -> Self {
-        let backend = env.backend.args();
+        let backend = env.backend_args_for(words);
         let resume_file = env.path().join("resume");
         let mut command = with_default_signals("bash");
         command.args(["-c", SHELL, "bash", env!("CARGO_BIN_EXE_replab")]);

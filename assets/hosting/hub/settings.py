@@ -59,11 +59,11 @@ def tls_files() -> tuple[Path, Path] | None:
 def seat_options() -> str:
     """The options of a seat's start screen. replab must accept them, and the course with them."""
     options = os.environ["SEAT_OPTIONS"]
-    run_replab([*options.split(), "--quiet", "schema"], f"replab refuses SEAT_OPTIONS={options}")
+    run_replab([*options.split(), "--version"], f"replab refuses SEAT_OPTIONS={options}")
 
     if (COURSE / "course.toml").exists():
         check_readable_by_seats(COURSE)
-        validate_course(COURSE, options.split())
+        validate_course(COURSE, [option for option in options.split() if option == "--allow-shell"])
     elif any(COURSE.rglob("*.toml")):
         advice = "Move your course's files directly into it, or write one with `replab new course/course.toml`."
         raise SettingError(f"The course folder has lessons, but no course.toml. {advice}")

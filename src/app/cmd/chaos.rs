@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use color_eyre::eyre::{Result, bail};
+use color_eyre::eyre::Result;
 use replab_chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
 use replab_chaos::{Chaos, NodeRoles, invariants, patroni, primaries, repair, with_chaos_settings};
 use replab_model::cluster::command::{Command, CommandOrigin, HandoverCommand, Rate, RuleCommand, WorkloadCommand};
@@ -29,7 +29,7 @@ use crate::app::setup::RuntimeNeeds;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::{LabSpec, Purpose, close_lab, open_lab_then_start_screen};
 use crate::cli::output_file::{self, FileKind};
-use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
+use crate::cli::{ChaosArgs, GlobalOptions, exit};
 
 /// A command that takes longer counts as hung.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(COMMAND_TIMEOUT_MS);
@@ -55,12 +55,6 @@ pub fn paused_writer_plan() -> WriterPlan {
 }
 
 pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
-    if common.read_only {
-        bail!(UsageError(
-            "chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()
-        ));
-    }
-
     let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
     let file = args
         .write

@@ -25,11 +25,6 @@ pub(crate) async fn run(
     length: Option<Duration>,
     mode: &RunMode,
 ) -> Result<u8> {
-    if common.record.is_some() {
-        let why = "--record names one file, but a class has many labs. Omit --record; each lab is recorded anyway";
-        bail!(UsageError(why.to_owned()));
-    }
-
     let mut course = common.open_course()?;
     let named = lessons
         .iter()

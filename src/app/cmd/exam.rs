@@ -2,7 +2,7 @@
 
 use std::io;
 
-use color_eyre::eyre::{Result, WrapErr as _, bail};
+use color_eyre::eyre::{Result, WrapErr as _};
 use replab_exam::{ExamReport, TrialReport, plan_trials_with_pauses};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::exam::{Grade, Trial};
@@ -17,7 +17,7 @@ use crate::app::print::{print, print_message};
 use crate::app::schema::Schema;
 use crate::app::signals::ShutdownSignal;
 use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, paths, reports, resolve_topology};
-use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
+use crate::cli::{ExamArgs, GlobalOptions, exit};
 
 /// The column at which the table's explanations wrap.
 const WIDTH: usize = 76;
@@ -68,10 +68,6 @@ impl Exam {
 
 /// Runs an exam, and returns the exit code: 1 if a trial failed or is inconclusive, 2 if the program can't be examined.
 pub(crate) async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
-    if common.read_only {
-        bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
-    }
-
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
         None => resolve_topology(args.topology.as_deref(), 2)?,

@@ -46,8 +46,8 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     check_named_outputs(args)?;
 
     let recorded = replay::find_recording(args.recording.as_deref())?;
-    if let Some(why) = &recorded.index.damage {
-        print_message(&format!("{}: {why}; exporting the part before it", recorded.name))?;
+    if let Some(warning) = recorded.index.warning() {
+        print_message(&format!("{}: {warning}", recorded.name))?;
     }
 
     // A frame must look the same on every machine.
@@ -95,7 +95,7 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
         write_file(common, &path, FileKind::Lesson, &scenario)?;
     }
 
-    Ok(if recorded.index.damage.is_some() {
+    Ok(if recorded.index.warning().is_some() {
         exit::FAILED
     } else {
         exit::OK
@@ -285,7 +285,7 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     let header = &recorded.index.header;
     let found = as_scenario::extract_scenario(
         header,
-        replab_recording::messages(&recorded.bytes[..recorded.index.valid_len]),
+        replab_recording::entries(&recorded.bytes[..recorded.index.valid_len]),
     )
     .map_err(refused)?;
 

@@ -83,7 +83,7 @@ pub(crate) fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
 
     let write = |(format, path): &(GradesFormat, PathBuf)| -> Result<()> {
         let text = match format {
-            GradesFormat::Csv => render_csv(&grades, if args.semicolons { ';' } else { ',' }),
+            GradesFormat::Csv => render_csv(&grades, if args.semicolons { b';' } else { b',' }),
             GradesFormat::Json => serde_json::to_string_pretty(&grades)? + "\n",
             GradesFormat::Gradebook => render_gradebook(&grades, rules.now),
             GradesFormat::Html => render_html(&grades),

@@ -24,8 +24,6 @@ do = "compare rules{group}"
 
 /// Measures on a cluster of this topology.
 pub(crate) async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
-    common.refuse_if_read_only("price changes its lab")?;
-
     // With several groups, measure the first.
     let group = topology
         .groups()

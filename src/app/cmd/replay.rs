@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use replab_model::Lab;
 use replab_recording::shipped::{self, SHIPPED};
-use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1, rewrite};
+use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, rewrite};
 use replab_report::Report;
 use replab_runtime::owner;
 use replab_ui::start_menu::MenuTarget;
@@ -21,7 +21,7 @@ pub(crate) struct Recording {
     pub name: String,
     /// The path that the user gave; None for a shipped recording and one found in the state directory.
     pub path: Option<PathBuf>,
-    /// Its bytes in the current format, and without passwords.
+    /// Its bytes, without passwords.
     pub bytes: Vec<u8>,
     /// The index of its chunks.
     pub index: RecordingIndex,
@@ -31,12 +31,6 @@ pub(crate) struct Recording {
 
 /// Shows a recording, by default the last one.
 pub(crate) async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
-    if common.record.is_some() {
-        bail!(UsageError(
-            "--record is for running labs; to keep a recording, copy its file".to_owned()
-        ));
-    }
-
     let mut shutdown = signals::install_shutdown_handlers();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
         let chosen = terminal::choose_from_start_menu(common, recordings::built_in_menu(), &mut shutdown).await?;
@@ -54,9 +48,8 @@ pub(crate) async fn run(common: &GlobalOptions, mut recording: Option<String>, m
         ..
     } = find_recording(recording.as_deref())?;
 
-    if let Some(why) = &index.damage {
-        let until = index.last_message_at().format_elapsed();
-        print::print_message(&format!("{name}: {why}; showing the part up to {until}"))?;
+    if let Some(warning) = index.warning() {
+        print::print_message(&format!("{name}: {warning}"))?;
     }
 
     reports::write_lab_reports(&mode.reports, &Report::from_lab(&end), &end, || Some(bytes.clone()))?;
@@ -147,7 +140,7 @@ pub(in crate::app) fn from_file(path: &Path, is_named_by_user: bool) -> Result<R
 }
 
 fn load_recording(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
-    let bytes = rewrite::without_passwords(&format_1::migrate(bytes));
+    let bytes = rewrite::without_passwords(bytes);
     let (index, end) = RecordingIndex::load(&bytes).map_err(|error| UsageError(format!("{name}: {error}")))?;
     Ok(Recording {
         name: name.to_owned(),
@@ -178,7 +171,7 @@ fn replay_as_text(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Re
 
     let report = Report::from_lab(&player.lab);
     printer.print_final_summary(&player.lab, &report)?;
-    Ok(if index.damage.is_some() || !report.is_success() {
+    Ok(if index.warning().is_some() || !report.is_success() {
         exit::FAILED
     } else {
         exit::OK

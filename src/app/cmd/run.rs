@@ -11,10 +11,8 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, bail};
 use futures_util::future::BoxFuture;
 use replab_drive::Endpoint;
-use replab_model::cluster::command::Sql;
+use replab_model::escape_control_chars;
 use replab_model::vocabulary::text::shell_quote;
-use replab_model::{NodeName, escape_control_chars};
-use replab_pg::sql;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
@@ -151,32 +149,6 @@ pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[Strin
         }
     }
     Ok(code)
-}
-
-/// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during
-/// startup.
-pub(crate) fn run_program_until_exit(
-    argv: Vec<String>,
-    lab: String,
-    primary: NodeName,
-    signals: ShutdownSignal,
-) -> ShutdownSignal {
-    let prepared = async move {
-        // The lab answers once its servers run.
-        let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
-        add_password(&mut variables);
-        for grant in sql::OWN_CLUSTER {
-            let statement = Sql {
-                node: primary.clone(),
-                session: None,
-                text: grant.to_owned(),
-            };
-            request_or_fail(Some(&lab), statement.to_string()).await?;
-        }
-
-        Ok(environment::command(&argv, &variables, None))
-    };
-    run_when_prepared(Box::pin(prepared), signals)
 }
 
 /// Runs the command once the lab is ready for it. Resolves to its exit code, to that of a failed preparation, or to

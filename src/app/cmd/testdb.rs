@@ -33,7 +33,6 @@ pub(crate) struct TestRun {
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: TestdbArgs) -> Result<u8> {
-    common.refuse_if_read_only("tests change their database")?;
     let schema = schema.as_deref().map(Schema::read).transpose()?;
 
     let is_set = |name: &str| {

@@ -272,7 +272,7 @@ impl<'a> FrameCapture<'a> {
             "rows": self.size.1,
             "narrow": replab_ui::NARROW_PAGE,
             "ms": self.frame_ms,
-            "looks": self.encoder.style_table_json(),
+            "styles": self.encoder.style_table_json(),
             "frames": self.frames,
             "stops": stops,
             "start": self.first_live_frame.unwrap_or(0),

@@ -24,7 +24,7 @@
   // Messages are sent in order, and each is retried until it arrives.
   let sent = Promise.resolve();
   const send = (message) => {
-    const post = () => fetch(base + "/say", { method: "POST", body: JSON.stringify({ who: viewerId, says: message }) })
+    const post = () => fetch(base + "/say", { method: "POST", body: JSON.stringify({ sender: viewerId, feedback: message }) })
       .catch(() => new Promise((resolve) => setTimeout(resolve, 1000)).then(post));
     sent = sent.then(post);
   };
@@ -67,7 +67,7 @@
       playback = player(animation, live);
       send({ stuck: null });
     }
-    if (event.looks) paint(event.looks);
+    if (event.styles) paint(event.styles);
     if (event.text && event.text !== shown) {
       // The lab has escaped all user-written text.
       $("texts").insertAdjacentHTML("beforeend", (shown = event.text));
@@ -76,7 +76,7 @@
     }
     for (const mark of event.marks ?? []) animation.marks.push([animation.frames.length, ...mark]);
     animation.frames.push(event.frame);
-    animation.metrics.push([event.figures, event.losses]);
+    animation.metrics.push([event.metrics, event.losses]);
     animation.asks = event.asks;
     const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)").matches;
     redrawTimer ??= setTimeout(() => { redrawTimer = undefined; playback.refresh(); }, reducedMotion ? 1000 : 30);

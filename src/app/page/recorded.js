@@ -9,7 +9,7 @@
     $("screen").textContent = "This browser can't decompress the animation. Use a newer one. " + error;
     return;
   }
-  paint(animation.looks);
+  paint(animation.styles);
   const { refresh, seek } = player(animation);
   refresh();
   const wanted = [...document.querySelectorAll("article")].findIndex((one) => "#text-" + one.dataset.step === location.hash);

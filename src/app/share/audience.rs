@@ -21,13 +21,8 @@ const AWAY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The body of a request to `/WORD/say`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct AudienceMessage {
-    #[serde(rename = "who")]
     pub sender: u32,
-    #[serde(rename = "says")]
     pub feedback: Feedback,
-    /// Whether a pair reads a [`PairReply`]. Older versions read only its number.
-    #[serde(default)]
-    pub wants_plan: bool,
 }
 
 /// The response to a pair's report. Lessons are named by their file names, without directory and extension.
@@ -113,11 +108,7 @@ impl Audience {
 
     /// Returns the response body, which is empty except for a pair. None if the message is rejected.
     pub(super) fn handle_message(&mut self, message: AudienceMessage) -> Option<String> {
-        let AudienceMessage {
-            sender,
-            feedback,
-            wants_plan,
-        } = message;
+        let AudienceMessage { sender, feedback } = message;
 
         match feedback {
             Feedback::Vote { step, choice } => {
@@ -144,10 +135,6 @@ impl Audience {
             Feedback::Pair(pair) => {
                 let number = self.update_pair(sender, pair)?;
                 self.count_answer_as_vote(number - 1);
-                if !wants_plan {
-                    return Some(number.to_string());
-                }
-
                 let reply = PairReply {
                     number,
                     plan: self.plan.clone(),
@@ -291,11 +278,7 @@ mod tests {
             ..Audience::default()
         };
         let mut is_accepted = |sender, feedback| {
-            let message = AudienceMessage {
-                sender,
-                feedback,
-                wants_plan: false,
-            };
+            let message = AudienceMessage { sender, feedback };
             audience.handle_message(message).is_some()
         };
 

@@ -52,12 +52,10 @@ struct BroadcastEvent<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     lab: Option<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "looks")]
     styles: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "figures")]
     metrics: Vec<String>,
     /// The indexes of the metrics that report a loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]

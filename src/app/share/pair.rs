@@ -218,7 +218,6 @@ async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) ->
             login: seat::login().map(str::to_owned),
             ..pair
         }),
-        wants_plan: true,
     };
     let body = Full::<Bytes>::from(serde_json::to_vec(&message)?);
     let request = Request::post(format!("/{code}/say"))
@@ -237,18 +236,7 @@ async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) ->
             .to_bytes();
         let answer = String::from_utf8_lossy(&answer);
 
-        if let Ok(reply) = serde_json::from_str(&answer) {
-            return Ok(reply);
-        }
-
-        // An older teacher sends only the number.
-        match answer.parse() {
-            Ok(number) => Ok(PairReply {
-                number,
-                ..PairReply::default()
-            }),
-            Err(_) => Err(eyre!("{answer:.200}")),
-        }
+        serde_json::from_str(&answer).map_err(|_| eyre!("{answer:.200}"))
     };
     timeout(REPORT_INTERVAL, exchange)
         .await

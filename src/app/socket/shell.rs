@@ -27,7 +27,6 @@ pub(crate) struct ShellRequest {
     #[serde(default)]
     pub env: Vec<(String, String)>,
     /// The columns and rows of the client's terminal; None for pipes.
-    #[serde(default)]
     pub terminal: Option<(u16, u16)>,
 }
 

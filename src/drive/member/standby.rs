@@ -199,7 +199,6 @@ pub(crate) fn checked_output(output: OpOutput, failures: &[(NodeName, Failure)])
     OpOutput::Incomplete {
         output: Box::new(output),
         broken,
-        continues_lesson: true,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::iter::once;
 
+use csv::{Terminator, WriterBuilder};
 use replab_model::lessons::script::Solver;
 use replab_model::vocabulary::text::{escape_control_chars, joined};
 
@@ -9,7 +10,7 @@ use super::{files, flags};
 use crate::{Grades, LessonResults, Student};
 
 /// Canvas requires these first columns. Moodle lets the teacher choose among any.
-const GRADEBOOK_HEAD: &str = "Student,ID,SIS Login ID,Section";
+const GRADEBOOK_HEAD: [&str; 4] = ["Student", "ID", "SIS Login ID", "Section"];
 
 /// The points earned on time, with a column for each assigned part of the course, or for each lesson outside a course.
 /// It has no row of maximum points, because Moodle would take that for an unknown student.
@@ -19,17 +20,33 @@ pub fn render_gradebook(grades: &Grades, now: jiff::Timestamp) -> String {
     assigned.sort_by_key(|lesson| grades.lessons.iter().rposition(|other| other.part == lesson.part));
     let columns = || assigned.chunk_by(|a, b| a.part.is_some() && a.part == b.part);
 
-    let headings =
-        columns().map(|lessons| quoted_without_formulas(lessons[0].part.as_ref().unwrap_or(&lessons[0].lesson)));
-    let mut text = format!("{GRADEBOOK_HEAD},{}\r\n", joined(headings, ","));
-    for student in &grades.students {
-        let name = quoted_without_formulas(&unique_name(grades, student));
-        let login = quoted_without_formulas(login_of(student));
-        let points = columns().map(|lessons| gradebook_cell(student, lessons, now));
-        let id = canvas_id(grades, student).unwrap_or_default();
-        text += &format!("{name},{id},{login},,{}\r\n", joined(points, ","));
+    let mut head = GRADEBOOK_HEAD.map(str::to_owned).to_vec();
+    head.extend(columns().map(|lessons| without_formulas(lessons[0].part.as_ref().unwrap_or(&lessons[0].lesson))));
+
+    let rows = grades.students.iter().map(|student| {
+        let mut cells = vec![
+            without_formulas(&unique_name(grades, student)),
+            canvas_id(grades, student).unwrap_or_default().to_owned(),
+            without_formulas(login_of(student)),
+            String::new(),
+        ];
+        cells.extend(columns().map(|lessons| gradebook_cell(student, lessons, now)));
+        cells
+    });
+    write_rows(once(head).chain(rows), b',')
+}
+
+fn write_rows(rows: impl Iterator<Item = Vec<String>>, separator: u8) -> String {
+    let mut format = WriterBuilder::new();
+    let mut writer = format
+        .delimiter(separator)
+        .terminator(Terminator::CRLF)
+        .from_writer(Vec::new());
+    for cells in rows {
+        writer.write_record(cells).expect("every row has the head's columns");
     }
-    text
+    let bytes = writer.into_inner().expect("writing to memory can't fail");
+    String::from_utf8(bytes).expect("the cells are text")
 }
 
 fn login_of(student: &Student) -> &str {
@@ -80,15 +97,9 @@ fn gradebook_cell(student: &Student, lessons: &[&LessonResults], now: jiff::Time
 
 /// One row for each student, as RFC 4180 has it. Excel needs the byte order mark to read UTF-8, and would take "2/3"
 /// for a date.
-pub fn render_csv(grades: &Grades, separator: char) -> String {
+pub fn render_csv(grades: &Grades, separator: u8) -> String {
     let rows = once(csv_head(grades)).chain(grades.students.iter().map(|student| csv_row(grades, student)));
-
-    let mut text = "\u{feff}".to_owned();
-    for cells in rows {
-        text += &cells.join(&separator.to_string());
-        text += "\r\n";
-    }
-    text
+    format!("\u{feff}{}", write_rows(rows, separator))
 }
 
 fn csv_head(grades: &Grades) -> Vec<String> {
@@ -152,17 +163,17 @@ fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
     cells
 }
 
-/// A quoted cell that a spreadsheet takes as text: an apostrophe precedes what would be a formula, a date, or a number
+/// A cell that a spreadsheet takes as text: an apostrophe precedes what would be a formula, a date, or a number
 /// that loses digits.
 fn csv_text(text: &str) -> String {
     let is_plain_number = text.len() <= 11 && !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_numeric = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(char::is_alphabetic);
     let prefix = if is_numeric && !is_plain_number { "'" } else { "" };
-    quoted_without_formulas(&format!("{prefix}{text}"))
+    without_formulas(&format!("{prefix}{text}"))
 }
 
 /// A spreadsheet that expects the other separator splits the cell there, so each part is guarded.
-fn quoted_without_formulas(text: &str) -> String {
+fn without_formulas(text: &str) -> String {
     let text = escape_control_chars(text);
     let guarded = text.split_inclusive([',', ';']).map(|part| {
         let is_formula = part
@@ -170,5 +181,5 @@ fn quoted_without_formulas(text: &str) -> String {
             .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
         format!("{}{part}", if is_formula { "'" } else { "" })
     });
-    format!("\"{}\"", guarded.collect::<String>().replace('"', "\"\""))
+    guarded.collect()
 }

@@ -10,7 +10,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::journal::Actor;
-use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
 use crate::vocabulary::text::clip_chars;
 
 pub mod action;
@@ -177,7 +176,7 @@ impl Command {
 
     /// Whether a text begins with a verb. Unlike parsing, this doesn't search for a similar one.
     pub fn starts_with_verb(text: &str) -> bool {
-        let verb = text.split_whitespace().next().map(resolve_alias);
+        let verb = text.split_whitespace().next();
         all_command_specs().any(|s| Some(s.verb) == verb)
     }
 }
@@ -202,7 +201,7 @@ impl FromStr for Command {
             return Err(ParseCommandError::Empty);
         }
 
-        let Some(spec) = all_command_specs().find(|spec| spec.verb == resolve_alias(verb)) else {
+        let Some(spec) = all_command_specs().find(|spec| spec.verb == verb) else {
             return Err(ParseCommandError::Verb {
                 verb: clip_chars(verb, 30),
                 near: suggestion::suggest_verb(verb),
@@ -239,7 +238,7 @@ impl TryFrom<String> for Command {
 
 impl From<Command> for String {
     fn from(command: Command) -> Self {
-        spelling_for_recordings(&command.to_string())
+        command.to_string()
     }
 }
 
@@ -247,14 +246,12 @@ impl From<Command> for String {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandOrigin {
     /// The user, by key or at the prompt.
-    #[serde(rename = "You")]
     User,
     /// A step of a lesson.
     Script,
     #[default]
     Lab,
     /// Another program, through the lab's socket (`replab do`), with the number of its request.
-    #[serde(rename = "Outside")]
     External(u64),
 }
 

@@ -1,6 +1,7 @@
 //! Messages (everything that can happen) and effects (work for the adapters). The stream of messages is the lab's whole
 //! history.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -15,12 +16,12 @@ use crate::cluster::nodes::sample::{NodeObservation, Observation, OtherSlots, Sa
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::topology::{GroupName, Topology};
 use crate::cluster::nodes::watch::WatchAnswer;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::row_changes::{ContentionResult, WriteMix};
 use crate::cluster::primaries::schema_change::SchemaChange;
 use crate::cluster::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::ResolvedSubscription;
 use crate::cluster::restore::RestoreOutput;
-use crate::cluster::rules::Rules;
 use crate::cluster::work::burst::Burst;
 use crate::cluster::work::comparison::ComparisonTable;
 use crate::cluster::work::exam::{Grade, Trial};
@@ -56,9 +57,9 @@ pub struct LabConfig {
     pub readers: Option<ReaderPlan>,
     /// The writer stops when the disk of the nodes' data has fewer free bytes; 0 turns that off.
     pub disk_floor: u64,
-    /// The version as it is recorded. `Rules::of` also recognises the versions from before this field.
-    #[serde(default = "Rules::when_missing")]
-    pub rules: Rules,
+    /// Set only by the migration of a recording that holds no decisions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_rules: Option<BTreeSet<OldRule>>,
 }
 
 /// What the writer should do.
@@ -125,7 +126,6 @@ pub struct WriterPulse {
     /// Clients connected now.
     pub connected: u32,
     /// The last reason why a client could not connect or write.
-    #[serde(rename = "trouble")]
     pub last_error: Option<String>,
     /// The progress of a `write`, if it has made any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -138,10 +138,10 @@ pub struct Platform {
     /// Why links are direct and can't be cut; None where they pass relays.
     pub direct_links: Option<String>,
     /// Why the relays run in a container on the nodes' network; None where they run in this program.
-    #[serde(rename = "beside", default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sidecar_reason: Option<String>,
     /// Why nodes couldn't be frozen. Only older recordings have it.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_freezer: Option<String>,
 }
 
@@ -181,7 +181,6 @@ pub enum OpOutput {
         names: String,
     },
     /// The standbys reported their positions; the old primary is fenced now if the poll asked for that.
-    #[serde(rename = "Canvassed")]
     StandbysPolled(Vec<PollAnswer>),
     /// Another node is the primary now, and the upstream of the others.
     HandedOver(HandoverResult),
@@ -204,9 +203,6 @@ pub enum OpOutput {
         output: Box<Self>,
         /// Those standbys, and what is wrong with each.
         broken: Vec<(NodeName, String)>,
-        /// Whether a lesson takes it for a success. It is false only in recordings of 7f14deec.
-        #[serde(default)]
-        continues_lesson: bool,
     },
     /// A node is a standby again.
     Rejoined(Rejoined),
@@ -226,24 +222,19 @@ pub enum OpOutput {
     /// The segment that was completed or lost, and why a completed one isn't archived.
     Segment(Segment, Option<String>),
     /// Subscriptions connect to another server now.
-    #[serde(rename = "Rewired")]
     Reconnected {
         /// These subscriptions, with the servers that they connect.
-        #[serde(rename = "led")]
         moved: Vec<ResolvedSubscription>,
         /// Subscribing groups that had no slot on that server, so that a new one was created.
-        #[serde(rename = "anew")]
         new_slots: Vec<GroupName>,
         /// Subscriptions that could not be moved, and why.
         missed: Vec<(String, String)>,
     },
     /// Two groups wrote the same row.
-    #[serde(rename = "Clashed")]
     ConflictMade(Box<ConflictOutcome>),
     /// Every kind of conflict was provoked under every conflict policy.
     Rehearsed {
         /// The outcome of each conflict.
-        #[serde(rename = "clashes")]
         conflicts: Vec<(ConflictPolicy, ConflictKind, ConflictOutcome)>,
         /// For each conflict policy: both groups also changed the same rows for a while.
         contests: Vec<(ConflictPolicy, ContentionResult)>,
@@ -251,15 +242,13 @@ pub enum OpOutput {
     /// Two groups changed the same rows for a while.
     Contended(ContentionResult),
     /// The copies of two groups were compared.
-    #[serde(rename = "Compared")]
     Diffed(DiffResult),
     /// All primaries have committed a schema change.
     SchemaChanged(SchemaChange),
     /// A conflict policy is set, but a publication leaves these columns or rows out of its table.
     Unpublished(Vec<String>),
     /// Several alternatives were measured side by side.
-    #[serde(rename = "Measured")]
-    Compared(ComparisonTable),
+    Measured(ComparisonTable),
 }
 
 /// What is known of a node that was just promoted, and of its standbys.
@@ -305,8 +294,6 @@ pub enum Playback {
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
     Step(usize),
-    /// What released recordings have in place of [`Msg::Resume`]: a jump whose chapters don't count as skipped.
-    Resume(usize),
     Restart,
     /// Toggle autoplay.
     Auto,
@@ -360,8 +347,7 @@ pub enum Milestone {
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
     /// Some of the cases to compare are measured.
-    #[serde(rename = "Measured")]
-    Compared(ComparisonTable),
+    Measured(ComparisonTable),
     /// More of a traced commit was observed. For a commit that is blocked, this also comes after the operation's end.
     Traced(Box<CommitTrace>),
 }
@@ -425,7 +411,6 @@ pub enum Msg {
     /// Time passes.
     Tick,
     /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
-    #[serde(rename = "StoodStill")]
     Stalled(u64),
     /// The machine was asleep for so many milliseconds, which the lab's clock doesn't count. Due dates do.
     Slept(u64),

@@ -92,20 +92,17 @@ pub struct DynamicConfig {
     pub loop_wait_s: u64,
     pub synchronous_mode: SynchronousMode,
     /// `synchronous_node_count`. None in older recordings.
-    #[serde(default)]
     pub synchronous_node_count: Option<u32>,
     /// `synchronous_mode_strict`. It counts only with a synchronous mode.
     pub is_strict: bool,
     pub has_failsafe_mode: bool,
     pub is_paused: bool,
     /// `postgresql.use_pg_rewind`. None in older recordings.
-    #[serde(default)]
     pub uses_pg_rewind: Option<bool>,
     /// Whether it has `postgresql.pg_hba`, with which Patroni overwrites each node's file.
     #[serde(default)]
     pub has_pg_hba: bool,
     /// `maximum_lag_on_failover`, in bytes. None in older recordings.
-    #[serde(default)]
     pub max_lag_bytes: Option<u64>,
 }
 
@@ -200,7 +197,6 @@ pub struct Member {
     /// None again once it is started.
     pub exit_reason: Option<ExitReason>,
     /// When `process` or `status` last changed.
-    #[serde(default)]
     pub changed_at: Stamp,
 }
 

@@ -2,6 +2,7 @@
 //! `validate`.
 
 use crate::cluster::command::{Command, HandoverCommand, SubscriptionCommand};
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::commands::checks::{is_streaming, require_stable_topology};
 use crate::commands::handler::{self, ValidationResult};
@@ -83,7 +84,7 @@ fn is_failure_unread(model: Model, command: &Command) -> bool {
         let is_stopped = matches!(status.state, SubscriptionState::Failing | SubscriptionState::Disabled);
         status.to == *to && is_stopped && model.shared.now.ms_since(status.since) < SAMPLE_TIMEOUT_MS
     });
-    has_just_stopped && model.shared.rules.skip_waits_for_log()
+    has_just_stopped && !model.shared.has_old_rule(OldRule::EarlySkipIsRefused)
 }
 
 /// Whether a subscription was just created, and no sample shows it yet.

@@ -79,14 +79,14 @@ impl CommandHandler for CompareCommand {
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
-        if let OpOutput::Compared(table) = ended.outcome {
+        if let OpOutput::Measured(table) = ended.outcome {
             comparison::replace_table(&mut model.shared.comparisons, table.clone());
         }
         Vec::new()
     }
 
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let OpOutput::Compared(table) = ended.outcome else {
+        let OpOutput::Measured(table) = ended.outcome else {
             return (Tone::Plain, format!("{self}: done"));
         };
         (Tone::Good, format!("{self}. {}", describe_extreme_cases(table)))

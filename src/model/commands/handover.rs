@@ -385,7 +385,7 @@ fn describe_carried_rule(earlier: &str, names: &str) -> (Tone, String) {
 /// Why promoting this standby now would count as an unsafe election.
 fn why_promotion_is_unsafe(model: Model, node: &NodeName) -> Option<String> {
     let split_brain = model.split_brain_risk(node);
-    split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared.rules))
+    split_brain.or_else(|| model.promotion_loss_risk(node, None, model.shared))
 }
 
 /// Why promoting this standby now could lose acknowledged writes. Even a safe election only considers the current rule.

@@ -12,7 +12,7 @@ use crate::cluster::patroni::Service;
 use crate::cluster::symptom::Symptom;
 use crate::commands::requests::{Accepted, start_or_defer_command};
 use crate::diagnosis::findings::{Cause, Finding};
-use crate::{Fault, Group, Model, ModelMut, Node, NodeName};
+use crate::{Fault, Group, Model, ModelMut, Node, NodeName, OpId};
 
 /// The command that repairs a node's fault, or why `heal` leaves the node as it is. None for links, and for a node that
 /// is being started.
@@ -82,8 +82,8 @@ fn why_not_started(node: &Node) -> String {
     }
 }
 
-/// Starts the repairs of this group; the first group also heals all links.
-pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Accepted, String> {
+/// Starts the repairs of this group; the first group also heals all links, in the operation `id`.
+pub(super) fn heal_all(model: &mut ModelMut, id: OpId, origin: CommandOrigin) -> Result<Accepted, String> {
     let repairs: Vec<_> = model
         .view()
         .faults()
@@ -120,10 +120,7 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
     let mut refused = None;
     if !model.shared.links.is_healthy() {
         model.shared.links = Links::default();
-        let id = model.register_op(Some(Command::HEAL), CommandOrigin::Lab);
-        if let Some(op) = model.shared.ops.get_mut(&id) {
-            op.entry = entry;
-        }
+        model.register_op(id, Some(Command::HEAL), CommandOrigin::Lab).entry = entry;
         ids.push(id);
         effects.push(Effect::Run(id, Action::Links(Links::default())));
     }

@@ -7,6 +7,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::old_rules::OldRule;
 use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_primary, require_running, require_unused_name,
 };
@@ -99,7 +100,7 @@ impl CommandHandler for MemberCommand {
         if let Self::Add { name, .. } | Self::AddFresh(name) | Self::AddEmpty(name) = self {
             // `drive` has removed the node again, but its slot may be left.
             let has_responded = model.node(name).is_some_and(|node| node.sample.is_some());
-            if !has_responded || model.shared.rules.forgets_failed_additions() {
+            if !has_responded || !model.shared.has_old_rule(OldRule::FailedAdditionStays) {
                 model.nodes.retain(|n| n.name != *name);
             }
             model.removed_nodes.insert(name.clone());
@@ -216,7 +217,7 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     let could_confirm = model
         .node(name)
         .is_some_and(|node| node.is_standby() && node.upstream == model.primary);
-    if has_wildcard && could_confirm && model.shared.rules.wildcard_includes_absent_standbys() {
+    if has_wildcard && could_confirm && !model.shared.has_old_rule(OldRule::WildcardOmitsAbsentStandbys) {
         model.rule_coverage.record_removal(name);
     }
 

@@ -2,9 +2,11 @@
 //! command wrongly, the command waits for the next sample. It also waits for an earlier command that would undo it.
 
 use crate::cluster::command::{Command, CommandOrigin, HandoverCommand, MemberCommand, PrimaryEffect, RuleCommand};
+use crate::cluster::decisions::{Admission, Decision, Request};
 use crate::cluster::failover::handover::Handover;
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
+use crate::cluster::old_rules::OldRule;
 use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
 use crate::commands::handler::{self, Started, ValidationResult};
 use crate::commands::heal;
@@ -37,19 +39,65 @@ pub(crate) fn start_or_defer_command(
     command: Command,
     origin: CommandOrigin,
 ) -> Result<Accepted, String> {
-    let verdict = admit_by_latest_samples(model.view(), &command);
-    if must_wait_for_sample(model.view(), &command, &verdict) || must_wait_for_earlier(model.view(), None, &command) {
-        let id = model.shared.next_op_id();
-        let op = Op {
-            deferred: true,
-            ..model.view().op(Some(command), origin)
-        };
-        model.shared.ops.insert(id, op);
-        return Ok((vec![id], Vec::new()));
+    let request = Request {
+        group: model.number,
+        command,
+        origin,
+        deferred_as: None,
+    };
+    let proposal = propose_admission(model.view(), &request);
+    match model.shared.decisions.decide(Decision::Command(request, proposal)) {
+        Some(Decision::Command(request, admission)) => carry_out(model, &request, admission),
+        _ => Ok(Accepted::default()),
     }
+}
 
-    verdict?;
-    start_admitted_command(model, None, command, origin)
+fn propose_admission(model: Model, request: &Request) -> Admission {
+    let Request {
+        command, deferred_as, ..
+    } = request;
+    let verdict = admit_by_latest_samples(model, command);
+    if must_wait_for_sample(model, command, &verdict) || must_wait_for_earlier(model, *deferred_as, command) {
+        return Admission::Deferred(deferred_as.unwrap_or(OpId(model.shared.next_op)));
+    }
+    verdict.map_or_else(Admission::Refused, |()| Admission::Started(None))
+}
+
+/// Does what has been decided about a request.
+fn carry_out(model: &mut ModelMut, request: &Request, admission: Admission) -> Result<Accepted, String> {
+    let op = model.view().op(Some(request.command.clone()), request.origin);
+    match admission {
+        Admission::Refused(why) => Err(why),
+        Admission::Deferred(id) => {
+            model.shared.claim_op_id(id);
+            model.shared.ops.insert(id, Op { deferred: true, ..op });
+            Ok((vec![id], Vec::new()))
+        }
+        Admission::Started(recorded_id) => {
+            let id = recorded_id
+                .or(request.deferred_as)
+                .unwrap_or(OpId(model.shared.next_op));
+            let started = start_admitted_command(model, id, request.command.clone(), request.origin);
+            if model.shared.decisions.is_following() {
+                // The recording has the operation's result, even if today's code sees no work to do.
+                if recorded_id.is_some() && !model.shared.ops.contains_key(&id) {
+                    model.shared.claim_op_id(id);
+                    model.shared.ops.insert(id, op);
+                    return Ok((vec![id], Vec::new()));
+                }
+                return started;
+            }
+
+            let is_own = |op: &Op| op.command.as_ref() == Some(&request.command);
+            let outcome = match &started {
+                // A `heal` only fails for its repairs, which have their own decisions.
+                Err(why) if request.command != Command::HEAL => Admission::Refused(why.clone()),
+                _ => Admission::Started(model.shared.ops.get(&id).is_some_and(is_own).then_some(id)),
+            };
+            model.shared.decisions.amend(request, outcome);
+            started
+        }
+    }
 }
 
 /// Whether the command is deferred until a new sample arrives. That is so if an outdated sample refuses it. `rejoin`
@@ -64,7 +112,7 @@ fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationRes
 /// an earlier command from undoing those. `id` is the command's own, if it has been deferred before.
 fn must_wait_for_earlier(model: Model, id: Option<OpId>, command: &Command) -> bool {
     // An election may wait indefinitely.
-    if !model.shared.rules.keeps_command_order() || model.waiting_election().is_some() {
+    if model.shared.has_old_rule(OldRule::CommandsOverlap) || model.waiting_election().is_some() {
         return false;
     }
     // Repointing or removing a slow standby is how a user ends a shutdown that is waiting for it.
@@ -77,7 +125,7 @@ fn must_wait_for_earlier(model: Model, id: Option<OpId>, command: &Command) -> b
 
     let must_follow = |earlier: &Command| match model.patroni {
         // Patroni orders its own changes, but each `sync` waits until it sees its own rule.
-        Some(_) => model.shared.rules.orders_rules_under_patroni() && sets_rule(command) && sets_rule(earlier),
+        Some(_) => sets_rule(command) && sets_rule(earlier) && !model.shared.has_old_rule(OldRule::PatroniRulesOverlap),
         None => depends_on(command, earlier),
     };
     model.shared.ops.iter().any(|(other_id, other)| {
@@ -111,6 +159,10 @@ fn depends_on(later: &Command, earlier: &Command) -> bool {
 
 /// Starts or refuses the deferred commands that have nothing left to wait for.
 pub(crate) fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
+    if model.shared.decisions.left_to_follow() == Some(0) {
+        return Vec::new();
+    }
+
     let waiting: Vec<OpId> = model
         .shared
         .ops
@@ -124,46 +176,58 @@ pub(crate) fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
         let Some(op) = model.shared.ops.remove(&id) else {
             continue;
         };
-
         let Some(command) = op.command.clone() else { continue };
-        let verdict = admit_by_latest_samples(model.view(), &command);
-        if must_wait_for_sample(model.view(), &command, &verdict)
-            || must_wait_for_earlier(model.view(), Some(id), &command)
-        {
-            model.shared.ops.insert(id, op);
-            continue;
-        }
+        let request = Request {
+            group: op.group,
+            command,
+            origin: op.origin,
+            deferred_as: Some(id),
+        };
 
-        match verdict.and_then(|()| start_admitted_command(model, Some(id), command.clone(), op.origin)) {
-            Ok((_, work)) => effects.extend(work),
-            Err(why) => {
-                // A lesson reports the failure of its own step.
-                if op.origin != CommandOrigin::Script {
-                    model.add_entry(
-                        JournalEntry::new(
-                            EntryKind::CommandRefused(command.clone()),
-                            Tone::Bad,
-                            format!("{command}: {why}"),
-                        )
-                        .by(op.origin.into()),
-                    );
-                }
-                model.shared.record_result(id, Some(why));
-            }
+        let proposal = propose_admission(model.view(), &request);
+        if !matches!(proposal, Admission::Deferred(_))
+            && let Some(Decision::Command(request, admission)) =
+                model.shared.decisions.decide(Decision::Command(request, proposal))
+        {
+            effects.extend(carry_out_unattended(model, &request, admission));
+        } else {
+            model.shared.ops.insert(id, op);
         }
     }
     effects
 }
 
-/// Starts an admitted command. `deferred_id` is the id under which the command was deferred, if it was.
+/// Does what has been decided about a request for whose answer no caller is waiting, and reports a refusal.
+pub(crate) fn carry_out_unattended(model: &mut ModelMut, request: &Request, admission: Admission) -> Vec<Effect> {
+    if let Some(id) = request.deferred_as {
+        model.shared.ops.remove(&id);
+    }
+    let why = match carry_out(model, request, admission) {
+        Ok((_, effects)) => return effects,
+        Err(why) => why,
+    };
+
+    // A lesson reports the failure of its own step.
+    let Request { command, origin, .. } = request;
+    if *origin != CommandOrigin::Script {
+        let kind = EntryKind::CommandRefused(command.clone());
+        model.add_entry(JournalEntry::new(kind, Tone::Bad, format!("{command}: {why}")).by((*origin).into()));
+    }
+    if let Some(id) = request.deferred_as {
+        model.shared.record_result(id, Some(why));
+    }
+    Vec::new()
+}
+
+/// Starts an admitted command. Its operation, if it needs one, gets the number `id`.
 pub(crate) fn start_admitted_command(
     model: &mut ModelMut,
-    deferred_id: Option<OpId>,
+    id: OpId,
     command: Command,
     origin: CommandOrigin,
 ) -> Result<Accepted, String> {
     if command == Command::HEAL {
-        return heal::heal_all(model, origin);
+        return heal::heal_all(model, id, origin);
     }
 
     let handler = handler::handler_of(model, &command);
@@ -178,7 +242,7 @@ pub(crate) fn start_admitted_command(
         Started::Merged(id) => return Ok((vec![id], Vec::new())),
         Started::Work(action) => action,
     };
-    let id = deferred_id.unwrap_or_else(|| model.shared.next_op_id());
+    model.shared.claim_op_id(id);
 
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
     let is_retry = origin == CommandOrigin::Script && model.shared.is_retrying_statement();

@@ -3,7 +3,7 @@
 use crate::cluster::command::action::Action;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::inspection::WaitKind;
-use crate::cluster::rules::expects_inspections;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::symptom::Symptom;
 use crate::commands::handler::ValidationResult;
 use crate::diagnosis::findings::{Cause, Finding};
@@ -14,7 +14,7 @@ const LONG_SILENCE_MS: u64 = 5_000;
 
 /// Repeats the refusal of a switchover in an older recording. Today the switchover waits for the archiver instead.
 pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> ValidationResult {
-    if model.shared.rules.switchover_waits_for_archiver() {
+    if !model.shared.has_old_rule(OldRule::HangingArchiverPreventsSwitchover) {
         return Ok(());
     }
 
@@ -31,7 +31,7 @@ pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> Vali
 
 /// Fails if the primary couldn't serve the copy or the rewind of a node, which would then be stopped for nothing.
 pub(super) fn require_usable_source<'a>(model: Model<'a>, primary: &'a Node) -> ValidationResult {
-    if !expects_inspections(primary) {
+    if !primary.has_been_inspected() {
         return Ok(());
     }
 

@@ -6,7 +6,7 @@ use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::state::lab::route_effects;
 use crate::commands::admit::check_admission;
 use crate::commands::requests::{self, Accepted};
-use crate::{Group, Lab, ModelMut, NodeName};
+use crate::{Group, Lab, ModelMut, NodeName, OpId};
 
 /// The groups that a command is for, and the command without the group's name. The error says what is missing.
 fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
@@ -98,12 +98,24 @@ pub fn would_accept(lab: &Lab, command: &Command) -> bool {
     })
 }
 
-/// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
-pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
-    if let Some(parts) = command
+/// The commands that a command for a whole region stands for.
+fn commands_for_nodes(lab: &Lab, command: &Command) -> Option<Vec<Command>> {
+    command
         .expand_region_to_nodes(&lab.shared.regions)
         .filter(|parts| !parts.is_empty())
-    {
+}
+
+/// Fails if the command is for no group of this lab.
+pub(crate) fn require_target(lab: &Lab, command: &Command) -> Result<(), String> {
+    match commands_for_nodes(lab, command) {
+        Some(_) => Ok(()),
+        None => target_groups(lab, command).map(drop),
+    }
+}
+
+/// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
+pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
+    if let Some(parts) = commands_for_nodes(lab, &command) {
         return combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
     }
     start_in_groups(lab, &command, |model, command| {
@@ -114,7 +126,7 @@ pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
 pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
     let accepted = start_in_groups(lab, command, |model, command| {
-        requests::start_admitted_command(model, None, command, CommandOrigin::Script)
+        requests::start_admitted_command(model, OpId(model.shared.next_op), command, CommandOrigin::Script)
     });
     accepted.map(|(_, effects)| effects).unwrap_or_default()
 }

@@ -91,7 +91,7 @@ impl<'a> Model<'a> {
         // What the last sample showed says nothing about a server that doesn't answer.
         if answers {
             self.check_restored_primary(node, &mut found);
-            self.check_logins(node, &mut found);
+            Self::check_logins(node, &mut found);
             self.check_standby(node, &mut found);
             self.check_connections(node, &mut found);
             self.check_fetching(node, &mut found);

@@ -324,7 +324,7 @@ impl IncidentLog {
             LaneState::Failing
         } else if !is_quiet {
             return;
-        } else if has_clients && !writer.pulse.waiting.is_empty() && are_commits_blocked(model) {
+        } else if has_clients && !writer.pulse.waiting.is_empty() && model.has_blocked_commits() {
             LaneState::Blocked
         } else if !are_active {
             if has_clients {
@@ -542,14 +542,6 @@ impl IncidentLog {
         };
         self.incidents.truncate(first);
         self.incidents.push(whole);
-    }
-}
-
-fn are_commits_blocked(model: Model) -> bool {
-    if model.shared.rules.tolerates_slow_commits() {
-        model.has_blocked_commits()
-    } else {
-        model.has_long_waits()
     }
 }
 

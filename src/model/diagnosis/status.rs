@@ -30,7 +30,6 @@ pub struct NodeStatus {
     pub role: Option<String>,
     pub upstream: Option<NodeName>,
     /// Bytes of its upstream's WAL that a standby hasn't replayed; None if that is unknown.
-    #[serde(default)]
     pub lag_bytes: Option<u64>,
     /// How many subscriptions it has, in all databases.
     #[serde(default)]

@@ -9,7 +9,7 @@ impl<'a> Model<'a> {
     pub(crate) fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
         let change = self.primary_changes.last()?;
         // Patroni decides by itself which history survives.
-        if self.patroni.is_some() || !self.shared.rules.notices_restored_primaries() {
+        if self.patroni.is_some() {
             return None;
         }
 

@@ -17,7 +17,6 @@ pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub(super) use words::format_log_line;
 
 use crate::cluster::nodes::topology::GroupName;
-use crate::vocabulary::aliases::{spelling_for_recordings, with_alias_resolved};
 use crate::vocabulary::units;
 pub use crate::vocabulary::units::Dimension;
 use crate::{Model, NodeName};
@@ -59,9 +58,8 @@ const COMPARISONS: [(&str, Comparison); 9] = [
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Condition {
-    /// The text as it was written, but with the standard name of its quantity.
+    /// The text as it was written.
     pub text: String,
-    #[serde(rename = "figure")]
     metric: Metric,
     cmp: Comparison,
     value: QuantityValue,
@@ -237,7 +235,7 @@ impl fmt::Display for Condition {
 
 impl From<Condition> for String {
     fn from(condition: Condition) -> Self {
-        spelling_for_recordings(&condition.text)
+        condition.text
     }
 }
 
@@ -281,7 +279,7 @@ impl Condition {
         }
 
         Ok(Self {
-            text: with_alias_resolved(text.trim()),
+            text: text.trim().to_owned(),
             metric,
             cmp,
             value,

@@ -35,6 +35,7 @@
 //! # Invariants
 //!
 //! - Playback depends only on the messages and their timestamps, so a recording replays without servers.
+//! - The position changes only by a `Decision`, which a replay takes from its recording (`following`).
 //! - `Script::results` has one entry for each step that has ended, in step order.
 //! - A check isn't evaluated until every responding node has a sample that was taken entirely after the step started.
 //!   It waits for those samples for at most two seconds, or longer on an overloaded machine.
@@ -49,6 +50,7 @@
 mod actions;
 mod checks;
 mod fault_experiment;
+mod following;
 mod goal_queries;
 mod mistakes;
 mod query;
@@ -60,11 +62,13 @@ mod task_start;
 mod texts;
 mod your_turn;
 
+pub(crate) use following::follow_lesson_decision;
 pub(crate) use goal_queries::on_goal_answer;
 pub(crate) use reader::{handle_playback_key, resume_at_bookmark};
 pub(crate) use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
 pub(crate) use your_turn::{on_shell_opened, on_user_command};
 
+use crate::cluster::decisions::Decision;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
@@ -146,7 +150,7 @@ impl<'a> LessonRunner<'a> {
                 let scene = self.lab.cluster_summary();
                 self.script_mut().scenes.push(scene);
             }
-            if !self.try_complete_step() {
+            if self.is_ahead_of_recording() || !self.try_complete_step() {
                 return;
             }
         }
@@ -218,14 +222,34 @@ impl<'a> LessonRunner<'a> {
 
     /// Like [`Self::finish_step`]; `user_summary` is the result as shown to the user.
     fn finish_with_summary(&mut self, ok: bool, detail: String, user_summary: String) -> bool {
-        let ms = self.now().ms_since(self.step_started_at());
-        let after = self.lab.shared.journal.total_entries_written();
-        if !ok {
-            let name = self.current_step().name_for_result(ok);
-            let text = if detail.starts_with(name) {
-                detail.clone()
+        let result = StepResult {
+            ok,
+            detail,
+            wording: user_summary,
+            ..StepResult::default()
+        };
+        let step = self.script().at;
+        if self.decide(Decision::StepEnded { step, ok }).is_some() {
+            self.end_step(result);
+        } else {
+            self.wait_for_recording(Some(result));
+        }
+        true
+    }
+
+    fn decide(&mut self, proposal: Decision) -> Option<Decision> {
+        self.lab.shared.decisions.decide(proposal)
+    }
+
+    fn end_step(&mut self, mut result: StepResult) {
+        result.ms = self.now().ms_since(self.step_started_at());
+        result.after = self.lab.shared.journal.total_entries_written();
+        if !result.ok {
+            let name = self.current_step().name_for_result(false);
+            let text = if result.detail.starts_with(name) {
+                result.detail.clone()
             } else {
-                format!("{name}: {detail}")
+                format!("{name}: {}", result.detail)
             };
             self.log_to_journal(Tone::Bad, text);
         }
@@ -242,14 +266,7 @@ impl<'a> LessonRunner<'a> {
         }
 
         let script = self.script_mut();
-        script.results.push(StepResult {
-            ok,
-            ms,
-            detail,
-            wording: user_summary,
-            log_line: None,
-            after,
-        });
+        script.results.push(result);
         if !script.is_fast_forwarding() {
             script.skipped_texts.remove(&script.at);
         }
@@ -259,7 +276,6 @@ impl<'a> LessonRunner<'a> {
             script.jump = None;
             script.last_error = None;
         }
-        true
     }
 
     /// Fails the current step, and ends the lesson.
@@ -271,11 +287,14 @@ impl<'a> LessonRunner<'a> {
     /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they
     /// know that, and get the remaining questions.
     fn end_lesson_early(&mut self) -> bool {
-        let script = self.script_mut();
-        if script.has_given_up {
-            return true;
+        if !self.script().has_given_up && self.decide(Decision::LessonStopped).is_some() {
+            self.stop_lesson();
         }
+        true
+    }
 
+    fn stop_lesson(&mut self) {
+        let script = self.script_mut();
         let steps = script.steps.len();
         script.at = steps;
         script.jump = None;
@@ -286,6 +305,5 @@ impl<'a> LessonRunner<'a> {
             );
             self.log_to_journal(Tone::Bad, text);
         }
-        true
     }
 }

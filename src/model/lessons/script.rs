@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, CompareCommand};
 use crate::cluster::nodes::topology::Topology;
-use crate::cluster::rules::LessonFlags;
 use crate::cluster::work::comparison::ComparisonSubject;
 use crate::lessons::condition::{Condition, Metric};
 use crate::vocabulary::text::toml_file_stem;
@@ -56,17 +55,14 @@ pub use typed::TranscriptEntry;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum StepProgress {
     #[default]
-    #[serde(rename = "Fresh")]
     NotStarted,
     /// Its text has been on the screen since then.
     Reading(Stamp),
     /// Its question has waited for an answer since then.
     Asking(Stamp),
     /// It has waited for the learner's command since then.
-    #[serde(rename = "Yours")]
     AwaitingLearner(Stamp),
     /// Commands, or attempts of SQL, are in progress.
-    #[serde(rename = "Doing")]
     Running {
         /// The index of the current command or attempt.
         index: usize,
@@ -127,6 +123,7 @@ pub struct Jump {
 
 /// A lesson and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Script {
     /// The name of a shipped lesson, or the path of a file.
     pub name: String,
@@ -135,7 +132,6 @@ pub struct Script {
     pub summary: String,
     pub steps: Vec<Step>,
     /// Whether texts wait for the user.
-    #[serde(rename = "by_hand")]
     pub interactive: bool,
     /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
@@ -143,121 +139,88 @@ pub struct Script {
     /// The results so far, one for each step.
     pub results: Vec<StepResult>,
     /// The SQL that the steps have run, in their order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub statements: Vec<LessonStatement>,
     /// The answers given: step and choice.
-    #[serde(default)]
     pub answers: BTreeMap<usize, usize>,
     /// How many hints of the current step are shown.
-    #[serde(default)]
     pub hints: usize,
     /// How many hints were taken in all.
-    #[serde(default)]
     pub hints_taken: usize,
     /// The earlier text that the user went back to.
     pub reread: Option<usize>,
     /// The jump in progress.
     pub jump: Option<Jump>,
     /// What was wrong with the last result of repeated SQL.
-    #[serde(rename = "amiss")]
     pub last_mismatch: Option<String>,
     /// The furthest step that was reached.
-    #[serde(default)]
     pub furthest: usize,
     /// Which conditions of the current goal hold now.
-    #[serde(default)]
     pub met: Vec<bool>,
     /// The learner's progress in the current step.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub goal: GoalProgress,
-    #[serde(flatten)]
-    pub flags: LessonFlags,
     /// The variant that was drawn, if the lesson is a drill.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
     /// What the learner's repair has cost, for a drill's debrief.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub costs: Box<RepairCosts>,
     /// The nodes that were healthy when the last task with a test began.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub healthy_before_task: Vec<NodeName>,
     /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or
     /// goal.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub learner_acted: bool,
     /// The last turn, if its target state has ended it. The learner may still be about to give its command.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turn_ended_by_effect: Option<usize>,
     /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger
     /// for a superuser to run.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub limits_learner_sql: bool,
     /// Whether the user has passed `--allow-shell`. The limit then stays only where the student's copy has it.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub has_consent: bool,
     /// Whether the lab shows its own solution for the current goal.
-    #[serde(default)]
-    #[serde(rename = "shows_way")]
     pub showing_solution: bool,
     /// Whether the learner has given up a task since the cluster was last rebuilt. Later steps may then fail, and are
     /// passed over.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub has_given_up: bool,
     /// The texts that a jump has passed over, and that the learner hasn't gone back to.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub skipped_texts: BTreeSet<usize>,
     /// When the last lesson action started: `log` conditions see only later lines.
-    #[serde(default)]
-    #[serde(rename = "acted")]
     pub action_started_at: Stamp,
     /// The last command since `action_started_at` that was not the lesson's own, given while the condition of the text
     /// still held.
-    #[serde(rename = "meddled")]
     pub interfering_command: Option<String>,
     /// The last such command since the cluster was last rebuilt: why a later check may fail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "strayed")]
     pub deviating_command: Option<String>,
     /// Since when the condition of the current text or check no longer holds.
-    #[serde(rename = "gone")]
     pub condition_broken_at: Option<Stamp>,
     /// Since when autoplay is on; None if each text waits for the user.
-    #[serde(rename = "auto")]
     pub autoplay_since: Option<Stamp>,
     /// How many levels faster than the usual pace autoplay is, or slower if negative: see
     /// [`Script::reading_speed_factor`].
-    #[serde(default)]
     pub speed: i8,
     /// When its first step began.
-    #[serde(rename = "began")]
     pub started_at: Option<Stamp>,
     /// The chapters in the order they were reached: the first step of each, and when it began.
-    #[serde(default)]
-    #[serde(rename = "chapters_begun")]
     pub chapter_starts: Vec<(usize, Stamp)>,
     /// A one-line summary of the cluster for each entry of `chapter_starts`, as it was at that time.
-    #[serde(default)]
     pub scenes: Vec<String>,
     /// What the learner has done, in all attempts.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub learner: LearnerRecord,
     /// Whether it is a student's copy, which has no solutions.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub is_student_copy: bool,
     /// Whose homework it is, if its recording is to be handed in.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hand_in: Option<HandIn>,
     /// What the lab has typed in shells for the learner, in order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transcript: Vec<TranscriptEntry>,
     /// The running nodes when the lesson began to wait for the learner; None while it doesn't wait.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_roles: Option<BTreeMap<NodeName, ExpectedRole>>,
     /// Why the lesson's texts no longer apply.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mistake: Option<Mistake>,
+    /// Whether a replay waits for its recording to end the step, because today's code has proposed something too early.
+    pub is_ahead_of_recording: bool,
+    /// The result that it has proposed.
+    pub proposed_result: Option<StepResult>,
     /// Why the last attempt at the current step failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 }
 
@@ -273,7 +236,6 @@ impl Script {
             title: title.to_owned(),
             summary: summary.to_owned(),
             steps,
-            flags: LessonFlags::CURRENT,
             ..Self::default()
         }
     }
@@ -373,6 +335,8 @@ impl Script {
         self.condition_broken_at = None;
         self.goal = GoalProgress::default();
         self.expected_roles = None;
+        self.is_ahead_of_recording = false;
+        self.proposed_result = None;
     }
 
     /// Whether a user is reading: false in a headless run and during a jump.

@@ -75,8 +75,7 @@ fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName) {
     // A standby that was repointed by hand may log that before a sample shows its new upstream. It logs it again.
     let follows_rival = model.rival_followed_by(node).is_some();
     let is_upstream_down = model.upstream_of(node).is_some_and(Node::is_down);
-    let has_old_upstream = node.setup().is_some()
-        && (is_upstream_down || (follows_rival && model.shared.rules.waits_for_upstream_of_diverged_standby()));
+    let has_old_upstream = node.setup().is_some() && (is_upstream_down || follows_rival);
     if node.was_seen_diverged || has_old_upstream {
         return;
     }

@@ -1,9 +1,11 @@
 //! Completion of operations: updates the model and reports the result.
 
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::failover::poll_standbys::ElectionEnd;
 use crate::cluster::failover::{poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::state::initial_state;
 use crate::cluster::state::operations::MAX_FINISHED_OPS;
 use crate::cluster::wording;
@@ -19,6 +21,9 @@ use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 /// Handles the end of an operation.
 pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
     let Some(op) = model.shared.ops.remove(&id) else {
+        model
+            .shared
+            .report_drift("an operation has ended that the replay didn't start");
         return Vec::new();
     };
 
@@ -27,26 +32,22 @@ pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutc
     let mut is_tolerated = false;
     let OpOutcome { result, steps } = outcome;
     let result = match result {
-        Ok(OpOutput::Incomplete {
-            output,
-            broken,
-            continues_lesson,
-        }) => {
+        Ok(OpOutput::Incomplete { output, broken }) => {
             incomplete = Some(describe_broken_standbys(model.view(), &op, &broken));
-            is_tolerated = continues_lesson && lesson_tolerates_broken_standbys(model.view(), &op);
+            is_tolerated = lesson_tolerates_broken_standbys(model.view(), &op);
             Ok(*output)
         }
         Ok(OpOutput::StandbysPolled(answers)) => {
-            if let Some(why) = poll_standbys::cancel_obsolete_election(model, id) {
-                model.shared.record_result(id, Some(why.clone()));
-                return promotion::on_handover_failed(model, id, &why);
-            }
             match poll_standbys::on_poll_result(model, id, &op, &answers, steps.clone()) {
                 Ok(effects) => {
                     model.shared.ops.insert(id, op);
                     return effects;
                 }
-                Err(why) => Err(why.into()),
+                Err(ElectionEnd::Cancelled(why)) => {
+                    model.shared.record_result(id, Some(why.clone()));
+                    return promotion::on_handover_failed(model, id, &why);
+                }
+                Err(ElectionEnd::Failed(why)) => Err(why.into()),
             }
         }
         Ok(output) => Ok(output),
@@ -149,7 +150,7 @@ fn lesson_tolerates_broken_standbys(model: Model, op: &Op) -> bool {
         return false;
     };
     let is_from_step = op.origin == CommandOrigin::Script || (op.origin == CommandOrigin::User && step.by_learner);
-    is_from_step && step.refused.is_none()
+    is_from_step && step.refused.is_none() && !model.shared.has_old_rule(OldRule::BrokenStandbyFailsStep)
 }
 
 fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
@@ -173,7 +174,7 @@ fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
     match (op.origin, &outcome.result, command.shell_line()) {
         (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
-        (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, &why.printed_output()),
+        (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, why.printed_output()),
         _ => {}
     }
 }

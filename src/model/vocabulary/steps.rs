@@ -34,7 +34,6 @@ pub enum ExactStep {
     /// A change in the lab's own parts, or a remark about the steps.
     Note(String),
     /// The equivalent on real servers, where the lab uses a different method.
-    #[serde(rename = "Elsewhere")]
     RealWorld(String),
 }
 

@@ -26,10 +26,8 @@ pub(super) struct DesiredRelayState {
     /// None until it is known.
     pub(super) upstream: Option<RelayUpstream>,
     /// How often `Relay::notify_upstream_ready` was called.
-    #[serde(rename = "answers")]
     pub(super) ready_signals: u64,
     /// How often `Relay::close_all_connections` was called.
-    #[serde(rename = "hung_up")]
     pub(super) close_requests: u64,
     pub(super) trace: TraceRequest,
 }
@@ -37,7 +35,6 @@ pub(super) struct DesiredRelayState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum RelayUpstream {
     At(SocketAddr),
-    #[serde(rename = "Nowhere")]
     Down,
 }
 

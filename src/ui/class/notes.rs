@@ -49,7 +49,6 @@ pub struct Notes {
     /// When the lesson began, in microseconds of the lab's life.
     pub began_us: Option<u64>,
     /// Where the lesson stands in its class, if it is one.
-    #[serde(default)]
     pub class: Option<Schedule>,
     /// What covers the cluster on the lab's screen and takes the keys there: a window, or the past.
     #[serde(default)]

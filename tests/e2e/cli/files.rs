@@ -190,7 +190,7 @@ fn conflicting_options_are_rejected() {
     );
     let recorded = plain(&["replay", "01", "--record", "copy.replab"]);
     assert!(
-        recorded.code == 2 && recorded.err.contains("--record is for running labs"),
+        recorded.code == 2 && recorded.err.contains("--record"),
         "{}",
         recorded.err
     );

@@ -110,7 +110,7 @@ fn a_sleeping_engine_and_a_slow_pull_get_time() {
     }
 
     let Some((env, engine)) = mac("mac-asleep") else { return };
-    let mut headless = start(&env, &engine, &["run", "--fresh", "--standbys", "0", "--", "true"]);
+    let mut headless = start(&env, &engine, &["play", super::ONE_NODE, "--headless"]);
     assert_eq!(headless.exit(), 0, "{}", headless.text());
 }
 

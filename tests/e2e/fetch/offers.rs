@@ -32,7 +32,11 @@ const DPKG_DEB: &str =
     "#!/bin/sh\nbin=$3/usr/lib/postgresql/$SERVED/bin\nmkdir -p \"$bin\" && ln -s \"$HERE\"/real/*/bin/* \"$bin\"\n";
 
 const DEBIAN_12: &str = "export LISTED=15 SERVED=15 RELEASES=bookworm";
-const LAB: &str = "run --fresh --standbys 0 -- true";
+const LAB: &str = concat!(
+    "play '",
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/e2e/fetch/one-node.toml' --headless >/dev/null"
+);
 
 fn add_program(env: &TestEnv, name: &str, script: &str) {
     let file = env.path().join("bin").join(name);
@@ -312,7 +316,7 @@ fn clients_read_the_users_settings() {
 /// Fetches with the machine's real client after `before`, and runs a lab. The announced size is about right, and the
 /// home stays empty.
 fn fetch_for_real(env: &TestEnv, before: &str) {
-    let (code, text) = run(env, before, "run --fresh --standbys 1 -- true");
+    let (code, text) = run(env, before, "testdb --standbys 1 -- true");
     assert_eq!(code, 0, "{text}");
     let number_after = |words| {
         text.split_once(words)
@@ -420,7 +424,7 @@ fn no_shared_memory_is_left_where_proc_does_not_list_it() {
     let kept = format!(
         "\"$0\" play {lesson} --keep --quiet && [ $(segments) -gt 0 ] && \"$0\" clean $(ls $XDG_STATE_HOME/replab/labs)"
     );
-    for labs in ["\"$0\" run --fresh --standbys 2 -- true", &kept] {
+    for labs in ["\"$0\" testdb --standbys 2 -- true", &kept] {
         let script = format!(
             "segments() {{ ipcs -m | grep -c ^0x; }}; mount -t tmpfs none /proc/sysvipc && {labs} && echo left: $(segments)"
         );

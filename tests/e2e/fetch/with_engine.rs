@@ -57,7 +57,7 @@ fn a_failed_pull_falls_back_to_a_fetch_and_is_not_repeated() {
 fn a_lab_without_a_screen_fetches_before_it_pulls() {
     let Some(env) = bare_env() else { return };
     let engine = EmptyEngine::start();
-    let mut command = replab(&env, "", &["run", "--fresh", "--standbys", "0", "--", "true"]);
+    let mut command = replab(&env, "", &["play", super::ONE_NODE, "--headless"]);
     let output = command.env("DOCKER_HOST", docker_host(&engine)).output().unwrap();
 
     assert!(output.status.success(), "{}", output_text(&output));

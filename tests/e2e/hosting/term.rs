@@ -31,9 +31,9 @@ step = [
 ]
 "#;
 
-const EXPECTED_GRADEBOOK: &str = "Student,ID,SIS Login ID,Section,\"Week 1\"\r\n\
-    \"0042\",,\"0042\",,0\r\n\"ada\",,\"ada\",,7\r\n\"ben\",,\"ben\",,1\r\n\"cleo\",,\"cleo\",,0\r\n\
-    \"o'neil+db@uni.example\",,\"o'neil+db@uni.example\",,6\r\n";
+const EXPECTED_GRADEBOOK: &str = "Student,ID,SIS Login ID,Section,Week 1\r\n\
+    0042,,0042,,0\r\nada,,ada,,7\r\nben,,ben,,1\r\ncleo,,cleo,,0\r\n\
+    o'neil+db@uni.example,,o'neil+db@uni.example,,6\r\n";
 
 const LATECOMER: &str = "o'neil+db@uni.example";
 

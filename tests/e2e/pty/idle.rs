@@ -28,7 +28,7 @@ fn idle_lab_is_sampled_less_often_until_a_key() {
 
     let bytes = std::fs::read(recording).unwrap();
     let is_sample_of_p = |msg: &Msg| matches!(msg, Msg::Observed(Observation::Node(node, NodeObservation::Sample(_))) if node.as_str() == "p");
-    let samples = replab_recording::messages(&bytes).filter(|(_, msg)| is_sample_of_p(msg));
+    let samples = crate::support::recordings::messages(&bytes).filter(|(_, msg)| is_sample_of_p(msg));
     let times: Vec<_> = samples.map(|(at, _)| at).collect();
     let is_slow: Vec<bool> = times
         .windows(2)

@@ -331,24 +331,6 @@ fn question_step_back_and_chapter_jump() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test(extended)]
-fn the_last_hint_of_the_released_file_44_works_without_consent() {
-    let Some(env) = TestEnv::on(Backend::Process) else {
-        return;
-    };
-
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml"
-    );
-    let mut terminal = Terminal::start(&env, &["play", file], SMALL);
-    terminal.until_text(phrases::HINT_OFFER);
-    terminal.command("sql p SELECT pg_drop_replication_slot('reports')");
-    terminal.command("sql p SELECT disk_alarm()");
-    terminal.until_text("The alarm is quiet");
-    leave(&env, &mut terminal);
-}
-
 #[lab_test(short)]
 fn a_lesson_that_was_left_resumes_at_its_chapter_and_still_counts() {
     let Some(env) = TestEnv::on(Backend::Process) else {

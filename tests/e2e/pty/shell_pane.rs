@@ -156,7 +156,7 @@ fn viewers_and_recordings_never_get_the_pane() {
 
     let recorded = format!(
         "{:?}",
-        replab_recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>()
+        crate::support::recordings::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>()
     );
     assert!(recorded.contains("Freeze") && !recorded.contains("PRIVATE"));
     let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);

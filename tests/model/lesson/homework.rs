@@ -184,7 +184,6 @@ fn the_fingerprint_follows_what_the_student_gets() {
         LESSON.replace("answer = 2\nwhy = \"So.\"", "why='So.'\nanswer=2"),
         LESSON.replace("presenter only", "another note"),
         LESSON.replace("secret = 37", "secret = 38"),
-        LESSON.replace("way = 1", "solution = 1"),
         LESSON.replace("points = 3", "points = 30"),
     ];
 

@@ -43,7 +43,7 @@ fn scenario_of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
         ..Header::default()
     };
     let messages = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
-    extract_scenario(&header, messages)
+    extract_scenario(&header, crate::support::recordings::decide(messages).into_iter())
 }
 
 fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {

@@ -3,7 +3,6 @@
 use insta::assert_snapshot;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::vocabulary::passwords::without_passwords;
 use replab_observe::addresses::AddressBook;
@@ -354,11 +353,8 @@ fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
 }
 
 #[test]
-fn a_standby_of_itself_is_healthy_only_in_older_recordings() {
-    for (rules, is_healthy) in [(Rules::V4, true), (Rules::default(), false)] {
-        let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
-        lab.observe("s1", following("s1", "s1", 100));
-        assert_eq!(lab.model.status().nodes[1].healthy, is_healthy);
-    }
+fn a_standby_of_itself_is_not_healthy() {
+    let mut lab = lab("", ["s1", "s2"]);
+    lab.observe("s1", following("s1", "s1", 100));
+    assert!(!lab.model.status().nodes[1].healthy);
 }

@@ -7,7 +7,6 @@ use replab_model::cluster::failover::handover::HandoverKind;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
-use replab_model::cluster::rules::Rules;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Lsn, NodeName, Stamp};
 
@@ -300,25 +299,22 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
 
 #[test]
 fn a_users_failover_asks_a_slow_standby_again_for_some_seconds() {
-    for (rules, is_asked_again) in [(Rules::V5, false), (Rules::default(), true)] {
-        let mut lab = Lab::with(None);
-        lab.model.shared.rules = rules;
-        lab.observe_both("ANY 1 (s1, s2)");
-        lab.observe("s1", standby(100));
-        lab.command_ok("kill p");
-        lab.command("failover");
-        let id = lab.model.shared.next_op - 1;
+    let mut lab = Lab::with(None);
+    lab.observe_both("ANY 1 (s1, s2)");
+    lab.observe("s1", standby(100));
+    lab.command_ok("kill p");
+    lab.command("failover");
+    let id = lab.model.shared.next_op - 1;
 
-        let effects = asked_s2(&mut lab, id);
-        let polls = matches!(actions(&effects)[..], [Action::PollStandbys { .. }]);
-        assert_eq!(polls, is_asked_again, "{rules:?}");
-        assert_eq!(lab.has(failure_of("failover"), Tone::Bad), !is_asked_again);
+    let effects = asked_s2(&mut lab, id);
+    let polls = matches!(actions(&effects)[..], [Action::PollStandbys { .. }]);
+    assert!(polls);
+    assert!(!lab.has(failure_of("failover"), Tone::Bad));
 
-        lab.wait_ms(SLOW_STANDBY_GRACE_MS);
-        lab.observe("s1", standby(100));
-        asked_s2(&mut lab, id);
-        assert!(lab.has(failure_of("failover"), Tone::Bad), "{rules:?}");
-    }
+    lab.wait_ms(SLOW_STANDBY_GRACE_MS);
+    lab.observe("s1", standby(100));
+    asked_s2(&mut lab, id);
+    assert!(lab.has(failure_of("failover"), Tone::Bad));
 }
 
 /// An automatic failover under ANY 1 whose election waits for s1; its operation.

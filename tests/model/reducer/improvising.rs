@@ -4,7 +4,6 @@
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::{Effect, OpOutput};
 use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::rules::Rules;
 use replab_model::commands::admit::confirmation_warning;
 
 use super::handovers::writes;
@@ -13,9 +12,8 @@ use crate::support::journal::{HasJournal as _, result_of};
 use crate::support::simulated::{Lab, name, standby};
 
 /// A lab in which this rule has guaranteed ten writes.
-fn with_guaranteed_writes(rules: Rules, rule: &str) -> Lab {
+fn with_guaranteed_writes(rule: &str) -> Lab {
     let mut lab = Lab::with(None);
-    lab.model.shared.rules = rules;
     lab.observe("p", primary(rule, &BOTH, 0));
     writes(&mut lab, 1, 10);
     lab.observe("p", primary(rule, &BOTH, 0));
@@ -48,26 +46,22 @@ fn promotion_that_the_rule_does_not_cover_breaks_no_guarantee() {
         ("ANY 1 (*)", &["kill p", "kill s2"]),
         ("ANY 1 (*)", &["kill p", "remove s2"]),
     ] {
-        for (rules, wanted) in [(Rules::V3, "broken"), (Rules::default(), "sound")] {
-            let mut lab = with_guaranteed_writes(rules, rule);
-            for command in commands {
-                lab.command_ok(command);
-            }
-            taken_over(&mut lab, "s1");
-            assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), wanted, "{rules:?} {commands:?}");
+        let mut lab = with_guaranteed_writes(rule);
+        for command in commands {
+            lab.command_ok(command);
         }
+        taken_over(&mut lab, "s1");
+        assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{commands:?}");
     }
 }
 
 #[test]
 fn late_result_of_a_restart_does_not_revive_a_killed_node() {
-    for (rules, is_down) in [(Rules::V3, false), (Rules::default(), true)] {
-        let mut lab = with_guaranteed_writes(rules, "");
-        lab.command("restart s1");
-        lab.command_ok("kill s1");
-        lab.done(1, Ok(OpOutput::Plain));
-        assert_eq!(lab.model.first_group().node(&name("s1")).unwrap().is_down(), is_down);
-    }
+    let mut lab = with_guaranteed_writes("");
+    lab.command("restart s1");
+    lab.command_ok("kill s1");
+    lab.done(1, Ok(OpOutput::Plain));
+    assert!(lab.model.first_group().node(&name("s1")).unwrap().is_down());
 }
 
 #[test]
@@ -82,28 +76,24 @@ fn command_waits_for_an_earlier_one_that_would_undo_it() {
         ("follow s2 s1", "follow s1 p", false),
         ("switchover s1", "kill s1", false),
     ] {
-        for (rules, waits) in [(Rules::V3, false), (Rules::default(), is_dependent)] {
-            let mut lab = with_guaranteed_writes(rules, "");
-            lab.command(earlier);
-            assert_eq!(starts_work(&lab.command(later)), !waits, "{earlier}, {later}");
-            assert_eq!(
-                starts_work(&lab.done(1, Ok(OpOutput::Plain))),
-                waits,
-                "{earlier}, {later}"
-            );
-        }
+        let mut lab = with_guaranteed_writes("");
+        lab.command(earlier);
+        assert_eq!(starts_work(&lab.command(later)), !is_dependent, "{earlier}, {later}");
+        assert_eq!(
+            starts_work(&lab.done(1, Ok(OpOutput::Plain))),
+            is_dependent,
+            "{earlier}, {later}"
+        );
     }
 }
 
 #[test]
 fn failed_addition_leaves_no_node_behind() {
-    for (rules, is_listed) in [(Rules::V3, true), (Rules::default(), false)] {
-        let mut lab = with_guaranteed_writes(rules, "");
-        lab.command("add s3");
-        lab.observe("s3", standby(100));
-        lab.done(1, Err("it isn't streaming".into()));
-        assert_eq!(lab.model.first_group().node(&name("s3")).is_some(), is_listed);
-    }
+    let mut lab = with_guaranteed_writes("");
+    lab.command("add s3");
+    lab.observe("s3", standby(100));
+    lab.done(1, Err("it isn't streaming".into()));
+    assert!(lab.model.first_group().node(&name("s3")).is_none());
 }
 
 #[test]
@@ -185,7 +175,7 @@ fn start_that_a_kill_has_interrupted_is_offered_again() {
 
 #[test]
 fn promotion_after_a_rule_change_warns_before_and_after() {
-    let mut lab = with_guaranteed_writes(Rules::default(), "FIRST 1 (s2)");
+    let mut lab = with_guaranteed_writes("FIRST 1 (s2)");
     lab.command_ok("kill s2");
     lab.observe("s1", standby(50));
     lab.observe("p", primary("FIRST 1 (s1)", &[], 0));

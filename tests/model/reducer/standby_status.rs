@@ -6,7 +6,6 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::rules::Rules;
 
 use super::primary;
 use crate::support::journal::HasJournal as _;
@@ -272,13 +271,8 @@ fn throttled_is_not_silent() {
 /// A standby replies only once a whole message has arrived, which a throttle can delay beyond its status interval.
 #[test]
 fn throttled_standby_is_silent_only_if_it_is_not_receiving() {
-    for (rules, is_responding, is_silent) in [
-        (Rules::V6, true, true),
-        (Rules::V7, true, false),
-        (Rules::V7, false, true),
-    ] {
+    for (is_responding, is_silent) in [(true, false), (false, true)] {
         let mut lab = Lab::with(None);
-        lab.model.shared.rules = rules;
         lab.command_ok("throttle p s1 10kB/s");
         if !is_responding {
             let unreachable = NodeObservation::Unreachable("no answer".into());
@@ -289,6 +283,6 @@ fn throttled_standby_is_silent_only_if_it_is_not_receiving() {
         overdue.senders[0].reply_age_us = Some(13_000_000);
         lab.observe("p", overdue);
         let link = lab.model.first_group().replication_status().remove(0).link;
-        assert_eq!(matches!(link, LinkStatus::LastKnown { .. }), is_silent, "{rules:?}");
+        assert_eq!(matches!(link, LinkStatus::LastKnown { .. }), is_silent);
     }
 }

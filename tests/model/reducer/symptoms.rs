@@ -8,7 +8,6 @@ use replab_model::cluster::messages::{InFlight, WriterPulse};
 use replab_model::cluster::nodes::inspection::{Inspection, Session, Wait, WaitKind, XminHolder};
 use replab_model::cluster::nodes::sample::{LockWait, SlotRow, WaitingCommit};
 use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
-use replab_model::cluster::rules::Rules;
 use replab_model::cluster::symptom::Symptom;
 use replab_report::Report;
 use replab_ui::windows::why::WhyWindow;
@@ -346,15 +345,8 @@ fn remote_apply_is_blamed_only_if_the_standby_has_flushed_the_commit() {
 
 #[test]
 fn standbys_own_status_interval_decides_when_its_reply_is_overdue() {
-    for (rules, own_ms, upstreams_ms, is_overdue) in [
-        (Rules::default(), 60_000, 1_000, false),
-        (Rules::default(), 1_000, 60_000, true),
-        (Rules::V2, 1_000, 60_000, true),
-        (Rules::V1, 60_000, 1_000, true),
-        (Rules::V1, 1_000, 60_000, false),
-    ] {
+    for (own_ms, upstreams_ms, is_overdue) in [(60_000, 1_000, false), (1_000, 60_000, true)] {
         let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
         let mut standby = following("p", "s1", 100);
         standby.settings.wal_receiver_status_interval_ms = own_ms;
         lab.observe("s1", standby);
@@ -362,7 +354,7 @@ fn standbys_own_status_interval_decides_when_its_reply_is_overdue() {
         upstream.settings.wal_receiver_status_interval_ms = upstreams_ms;
         upstream.senders[0].reply_age_us = Some(20_000_000);
         lab.observe("p", upstream);
-        assert_eq!(lab.findings("s1").len(), usize::from(is_overdue), "{rules:?}");
+        assert_eq!(lab.findings("s1").len(), usize::from(is_overdue));
     }
 }
 
@@ -428,27 +420,20 @@ fn subscription_is_unchecked_only_if_the_node_was_inspected_before() {
 }
 
 #[test]
-fn partly_received_record_is_a_stall_only_under_older_rules() {
+fn partly_received_record_is_no_stall() {
     let mut at_end_of_page = following("p", "s1", 8_192);
     at_end_of_page.replayed = Some(Lsn(8_000));
 
-    for (rules, expected) in [
-        (Rules::V1, &["not replaying: unknown"][..]),
-        (Rules::V2, &[]),
-        (Rules::default(), &[]),
-    ] {
-        let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
-        for _ in 0..20 {
-            lab.wait_ms(250);
-            lab.observe("s1", at_end_of_page.clone());
-        }
-        assert_eq!(lab.findings("s1"), expected, "{rules:?}");
+    let mut lab = lab("", ["s1", "s2"]);
+    for _ in 0..20 {
+        lab.wait_ms(250);
+        lab.observe("s1", at_end_of_page.clone());
     }
+    assert_eq!(lab.findings("s1"), [""; 0]);
 }
 
 #[test]
-fn hanging_archiver_prevents_a_switchover_only_under_older_rules() {
+fn hanging_archiver_does_not_prevent_a_switchover() {
     let mut stalled = healthy_primary();
     stalled.archiver = Some(ArchiverSample {
         mode: ArchiveMode::On,
@@ -469,32 +454,22 @@ fn hanging_archiver_prevents_a_switchover_only_under_older_rules() {
         ..Inspection::default()
     };
 
-    for (rules, refusals) in [(Rules::V1, 1), (Rules::V2, 0), (Rules::default(), 0)] {
-        let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
-        for _ in 0..20 {
-            lab.wait_ms(500);
-            lab.observe("p", stalled.clone());
-            lab.inspect("p", inspection.clone());
-        }
-        lab.command("switchover s1");
-        assert_eq!(lab.count(&refusal_of("switchover s1")), refusals, "{rules:?}");
+    let mut lab = lab("", ["s1", "s2"]);
+    for _ in 0..20 {
+        lab.wait_ms(500);
+        lab.observe("p", stalled.clone());
+        lab.inspect("p", inspection.clone());
     }
+    lab.command("switchover s1");
+    assert_eq!(lab.count(&refusal_of("switchover s1")), 0);
 }
 
 #[test]
 fn during_pauses_while_a_value_is_unknown() {
     const LESSON: &str = "[[step]]\nexpect = \"role(p) = primary\"\nwithin = \"1s\"\nduring = \"3s\"";
     // After two known seconds the value is unknown for so many samples. The step ends at this sample, with this result.
-    for (rules, unknown, end) in [
-        (Rules::default(), 0, (12, true)),
-        (Rules::default(), 8, (20, true)),
-        (Rules::default(), 99, (48, false)),
-        (Rules::V2, 8, (20, true)),
-        (Rules::V1, 8, (8, false)),
-    ] {
+    for (unknown, end) in [(0, (12, true)), (8, (20, true)), (99, (48, false))] {
         let mut lab = crate::support::lesson_lab::Lab::live(LESSON, false);
-        lab.model.shared.rules = rules;
         let ended = (0..99).find_map(|number| {
             lab.at += 249_000;
             let observation = if (8..8 + unknown).contains(&number) {
@@ -505,7 +480,7 @@ fn during_pauses_while_a_value_is_unknown() {
             lab.msg(Msg::Observed(Observation::Node(name("p"), observation)));
             lab.script().results.first().map(|result| (number, result.ok))
         });
-        assert_eq!(ended, Some(end), "{rules:?}, {unknown}");
+        assert_eq!(ended, Some(end), "{unknown}");
     }
 }
 
@@ -552,40 +527,34 @@ fn writes_that_a_rule_has_just_released_are_not_reported_as_hanging() {
 
 #[test]
 fn rejected_login_is_a_problem_at_once() {
-    for (rules, expected) in [(Rules::V6, &[][..]), (Rules::V7, &["no login: hba-reject-for-clients"])] {
-        let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
-        let login_error = Some(r#"FATAL: pg_hba.conf rejects connection for host "[local]""#.to_owned());
-        let inspection = Inspection {
-            login_error,
-            ..Inspection::default()
-        };
-        lab.inspect("p", inspection);
-        assert_eq!(lab.findings("p"), expected, "{rules:?}");
-    }
+    let mut lab = lab("", ["s1", "s2"]);
+    let login_error = Some(r#"FATAL: pg_hba.conf rejects connection for host "[local]""#.to_owned());
+    let inspection = Inspection {
+        login_error,
+        ..Inspection::default()
+    };
+    lab.inspect("p", inspection);
+    assert_eq!(lab.findings("p"), ["no login: hba-reject-for-clients"]);
 }
 
 #[test]
 fn standby_is_only_healthy_if_its_upstream_gets_the_primarys_wal() {
-    for (rules, expected) in [(Rules::V6, &[][..]), (Rules::V7, &["not connected: upstream-cut-off"])] {
-        let mut lab = lab("", ["s1", "s2"]);
-        lab.model.shared.rules = rules;
-        lab.observe("s2", following("s1", "s2", 100));
-        let relaying = Sample {
-            senders: vec![sender("s2", "async", 100, 1)],
-            ..following("p", "s1", 100)
-        };
-        lab.observe("s1", relaying.clone());
-        assert_eq!(lab.findings("s2"), [""; 0]);
+    let mut lab = lab("", ["s1", "s2"]);
+    lab.observe("s2", following("s1", "s2", 100));
+    let relaying = Sample {
+        senders: vec![sender("s2", "async", 100, 1)],
+        ..following("p", "s1", 100)
+    };
+    lab.observe("s1", relaying.clone());
+    assert_eq!(lab.findings("s2"), [""; 0]);
 
-        lab.observe("p", primary("", &[], 0));
-        lab.observe(
-            "s1",
-            Sample {
-                receiver: None,
-                ..relaying
-            },
-        );
-        assert_eq!(lab.findings("s2"), expected, "{rules:?}");
-    }
+    lab.observe("p", primary("", &[], 0));
+    lab.observe(
+        "s1",
+        Sample {
+            receiver: None,
+            ..relaying
+        },
+    );
+    assert_eq!(lab.findings("s2"), ["not connected: upstream-cut-off"]);
 }

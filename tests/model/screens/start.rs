@@ -113,7 +113,7 @@ fn each_lesson_is_shown_whole_and_opened_by_its_number() {
 }
 
 #[test]
-fn released_keys_keep_working() {
+fn digits_and_vi_keys_select_a_lesson() {
     let mut menu = menu();
     for (keys, number) in [
         ("8", 8),

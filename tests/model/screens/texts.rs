@@ -127,7 +127,6 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
         (KeyCode::Enter, Mods::ALT),
         (KeyCode::Esc, Mods::ALT),
         (KeyCode::Down, Mods::CONTROL),
-        (KeyCode::Backspace, Mods::ALT),
     ] {
         assert_eq!(
             typed(code, modifiers),

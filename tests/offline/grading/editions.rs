@@ -1,7 +1,5 @@
 //! A hand-in of a built-in lesson is graded by the edition that was played.
 
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::rules::Rules;
 use replab_scenario::released;
 
 use super::*;
@@ -47,8 +45,8 @@ fn an_old_hand_in_is_graded_by_its_own_edition() {
 #[test]
 fn editions_share_a_column_and_a_lower_maximum_is_flagged() {
     let desk = Desk::new(&[
-        ("a", opened("A", text_of("516ff45", "10"))),
-        ("b", opened("B", text_of("7f14deec", "10"))),
+        ("a", opened("A", text_of("015e2af0", "06"))),
+        ("b", opened("B", text_of("6d6c0c47", "06"))),
     ]);
     assert_eq!(desk.results(""), json!([["A", 0, ["other_edition"]], ["B", 0, []]]));
     assert_eq!(desk.grades("")["lessons"].as_array().unwrap().len(), 1);
@@ -62,37 +60,6 @@ fn a_built_in_lesson_that_was_not_assigned_is_flagged() {
         desk.results(" --lesson hw.toml 41"),
         json!([["A", 5, []], ["B", 0, []]])
     );
-}
-
-#[test]
-fn a_hand_in_in_which_the_lab_rebuilt_unasked_keeps_its_points() {
-    const TEXT: &str = r#"
-        title = "T"
-        summary = "S"
-        step = [
-            { do = "sql p SELECT 1", you = true },
-            { ask = "Which?", choices = ["This", "That"], answer = 1, why = "So." },
-        ]"#;
-    let mut lab = Lab::of_file(TEXT, true);
-    lab.model.shared.rules = Rules::ByEffect;
-    if let (_, Msg::Open(config)) = &mut lab.text[0] {
-        config.rules = Rules::V1;
-        config.script.as_mut().unwrap().flags = serde_json::from_value(json!({ "by_effect": true })).unwrap();
-    }
-
-    lab.msg(Msg::ShellOpened);
-    lab.key(Playback::Next);
-    lab.answer(SqlResult {
-        error: Some(("23505".into(), "duplicate key".into())),
-        ..SqlResult::default()
-    });
-    lab.wait_ms(50);
-    lab.complete_reset();
-    lab.answer(SqlResult::default());
-    lab.key(Playback::Answer(0));
-
-    let replayed = replay_hand_in(&hand_in("A", 1, &lab)).unwrap().unwrap();
-    assert_eq!(replayed.script.learner.steps[&1].first_answer, Some(0));
 }
 
 const FIRST_TASK_OF_71: &str = "02284adf/lesson-71/first-task.replab";

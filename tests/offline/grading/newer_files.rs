@@ -19,7 +19,9 @@ fn desk_with_rewritten(from: &str, to: &str) -> Desk {
     let text = edited(&text, from, to);
     let mut file = compress(text.lines().next().unwrap());
     let mut chain = ChainLink::after_header(&file);
-    for message in text.lines().filter(|line| line.starts_with('[')) {
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('[')).collect();
+    for entry in lines.chunk_by(|_, next| next.contains("Decided")) {
+        let message = entry.join("\n");
         let member = compress(&format!("{}\n{message}\n", json!(chain)));
         chain.advance_past(&member);
         file.extend(member);
@@ -29,8 +31,8 @@ fn desk_with_rewritten(from: &str, to: &str) -> Desk {
 }
 
 #[test]
-fn newer_rules_are_no_damage() {
-    let desk = desk_with_rewritten("\"rules\":\"V", "\"rules\":\"V99");
+fn a_newer_first_message_is_no_damage() {
+    let desk = desk_with_rewritten("\"Ask\":", "\"Quiz\":");
     for command in [
         "grade in --lesson hw.toml",
         "replay in/a --headless",

@@ -85,7 +85,7 @@ fn a_student_with_a_wrong_upload_has_a_row() {
 
     desk.stdout("grade in --lesson hw.toml --report g.csv");
     let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
-    assert!(csv.contains("\"Sam\",,,,,0,\"no hand-in\""), "{csv}");
+    assert!(csv.contains("Sam,,,,,0,no hand-in"), "{csv}");
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn every_seat_but_the_teachers_has_a_row_and_playing_again_is_normal() {
     );
     assert_eq!(
         fs::read_to_string(desk.path().join("book.csv")).unwrap(),
-        "Student,ID,SIS Login ID,Section,\"Week 1\"\r\n\"0042\",,\"0042\",,0\r\n\"ada\",,\"ada\",,5\r\n"
+        "Student,ID,SIS Login ID,Section,Week 1\r\n0042,,0042,,0\r\nada,,ada,,5\r\n"
     );
 }
 

@@ -1,10 +1,11 @@
 //! The gradebook has no number for work that wasn't read, matched or replayed to its end.
 
 use replab_model::Stamp;
-use replab_recording::{messages, read_header};
+use replab_recording::read_header;
 
 use super::*;
 use crate::support::recordings;
+use crate::support::recordings::messages;
 
 const ARCHIVE: &[u8] = b"\x1f\x8b\x08 a tar file";
 const DUE_ON_DAY_10: &str =
@@ -18,7 +19,7 @@ fn gradebook(desk: &Desk, options: &str) -> (i32, Vec<String>) {
 
     let mut rows = Vec::new();
     for line in text.lines().skip(1) {
-        let cells: Vec<&str> = line.split(',').map(|cell| cell.trim_matches('"')).collect();
+        let cells: Vec<&str> = line.split(',').collect();
         assert!(!cells[4..].contains(&"") || messages.contains(cells[0]), "{messages}");
         rows.push(format!("{}={}", cells[0], cells[4..].join(",")));
     }
@@ -41,9 +42,8 @@ fn killed(name: &str, day: u32) -> Vec<u8> {
     lab.key(Playback::Answer(1));
     let whole = hand_in(name, day, &lab);
 
-    let (_, header_length) = read_header(&whole).unwrap();
-    let chunk = replab_recording::read_chunk(&whole[header_length..]).unwrap();
-    whole[..header_length + chunk.len].to_vec()
+    let (index, _) = replab_recording::RecordingIndex::load(&whole).unwrap();
+    whole[..index.chunks[0].offset as usize + index.chunks[0].len].to_vec()
 }
 
 fn edited_recording(bytes: &[u8], edit: impl FnOnce(&mut Header, &mut Vec<(Stamp, Msg)>)) -> Vec<u8> {
@@ -230,7 +230,7 @@ fn the_other_reports_mark_a_withheld_grade() {
     assert_eq!(grades["students"][0]["withheld"][0]["lesson"], "hw");
 
     let read = |file| fs::read_to_string(desk.path().join(file)).unwrap();
-    assert!(read("all.csv").ends_with("\"1\",,0\r\n"), "{}", read("all.csv"));
+    assert!(read("all.csv").ends_with(",1,,0\r\n"), "{}", read("all.csv"));
     assert_eq!(read("all.html").matches("b.gz").count(), 2);
 }
 
@@ -287,5 +287,46 @@ fn what_would_make_grades_wrong_is_an_error_for_the_author_but_still_grades() {
         assert!(rows.as_array().unwrap().iter().all(|row| row["playable"] == true));
         assert!(desk.run("list --course .").status.success());
         assert_gradebook(&desk, " --course .", 0, &["Ada=2"]);
+    }
+}
+
+#[test]
+fn a_hand_in_whose_replay_drifts_gets_no_grade_and_fails_its_replay() {
+    let drifting = edited_recording(&played("Ben", 2, 1), |_, messages| {
+        let result = messages
+            .iter()
+            .position(|(_, msg)| matches!(msg, Msg::Done(..)))
+            .unwrap();
+        messages.insert(result, messages[result].clone());
+    });
+    let desk = Desk::new(&[("ada.replab", played("Ada", 1, 1)), ("ben.replab", drifting)]);
+    let (code, rows) = gradebook(&desk, HW);
+    assert!(code == 1 && rows[0] != "Ada=" && rows[1] == "Ben=", "{code} {rows:?}");
+
+    let replayed = |file: &str| desk.run(&format!("replay in/{file} --headless"));
+    assert!(replayed("ada.replab").stderr.is_empty());
+    let output = replayed("ben.replab");
+    assert!(
+        output.status.code() == Some(1) && !output.stderr.is_empty(),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn absurd_decisions_end_the_replay() {
+    let deferred = |id| {
+        let request = json!({ "group": 0, "command": "kill s1", "origin": "User" });
+        json!({ "Command": [request, { "Deferred": id }] })
+    };
+    let record = json!({ "hints": u64::MAX, "attempts": 1, "ms": u64::MAX, "is_given_away": false });
+    let scored = json!([{ "Scored": { "step": 0, "record": record } }]);
+
+    let whole = played("Ben", 2, 1);
+    for decisions in [(100..20_000).map(deferred).collect(), scored] {
+        let mut forged: Vec<Entry> = entries(&whole).collect();
+        forged[1].decisions = serde_json::from_value(decisions).unwrap();
+        let file = encode_entries(&read_header(&whole).unwrap().0, &forged);
+        let replayed = replay_hand_in(&file).unwrap().unwrap();
+        assert!(replayed.damage.is_some() && replayed.now == forged[1].at);
     }
 }

@@ -25,16 +25,7 @@ pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
     let found = fetched().or_else(|| {
         let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
         replab
-            .args([
-                "run",
-                "--fresh",
-                "--standbys",
-                "0",
-                "--runtime",
-                "process",
-                "--",
-                "true",
-            ])
+            .args(["testdb", "--standbys", "0", "--runtime", "process", "--", "true"])
             .stdin(Stdio::null());
 
         // If it fails, it prints why.

@@ -324,10 +324,8 @@ worded! {
 /// The result of a rejoin, and what happened to the node's own WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoined {
-    #[serde(rename = "road")]
     pub method: RejoinedBy,
     /// Why a quicker method wasn't used, if one was tried.
-    #[serde(rename = "detour")]
     pub fallback_reason: Option<String>,
     /// The node it follows.
     pub source: NodeName,
@@ -336,7 +334,6 @@ pub struct Rejoined {
     /// How far its own history went.
     pub end: Option<Lsn>,
     /// Rows that only it had, or why they could not be counted.
-    #[serde(rename = "only")]
     pub discarded_rows: Result<WriteIds, String>,
 }
 

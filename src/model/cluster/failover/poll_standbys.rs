@@ -3,6 +3,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{Command, CommandOrigin, HandoverCommand, PowerAction};
+use crate::cluster::decisions::{Decision, ElectionStep};
 use crate::cluster::failover::detector::{AutoFailover, FailoverCause, Probe};
 use crate::cluster::failover::election::{Election, ElectionResult, PollAnswer, describe_missing_quorum};
 use crate::cluster::failover::handover::{Handover, HandoverKind, PollPurpose};
@@ -10,6 +11,7 @@ use crate::cluster::failover::promotion::prepare_writer;
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::old_rules::OldRule;
 use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::text::{joined, singular_or_plural};
 use crate::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
@@ -77,6 +79,22 @@ pub(crate) fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
         return Vec::new();
     }
 
+    let proposal = Decision::Failover {
+        group: model.number,
+        op: OpId(model.shared.next_op),
+        cause,
+    };
+    match model.shared.decisions.decide(proposal) {
+        Some(Decision::Failover { op, cause, .. }) => start_automatic_failover(model, op, cause),
+        _ => Vec::new(),
+    }
+}
+
+pub(crate) fn start_automatic_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause) -> Vec<Effect> {
+    let Some(primary) = model.primary.clone() else {
+        return Vec::new();
+    };
+
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
     let then = if cause == FailoverCause::CutOff {
         "starting a failover"
@@ -90,7 +108,8 @@ pub(crate) fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
         format!("{primary} {}: {then}", cause.description()),
     );
 
-    let id = model.register_op(
+    model.register_op(
+        id,
         Some(HandoverCommand::Failover { allow_loss }.into()),
         CommandOrigin::Lab,
     );
@@ -231,7 +250,7 @@ fn may_standby_be_slow(model: Model, standbys: &[NodeName], answers: &[PollAnswe
         let has_answered = answers.iter().any(|answer| answer.node == *name);
         !has_answered && model.node(name).is_some_and(Node::is_responding)
     };
-    model.shared.rules.polls_slow_standbys_again()
+    !model.shared.has_old_rule(OldRule::SlowStandbyFailsElection)
         && model.handovers.last().is_some_and(is_recent)
         && standbys.iter().any(is_slow)
 }
@@ -252,14 +271,13 @@ fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
     is_cause_gone || was_primary_revived(model, waiting)
 }
 
-/// Cancels an election that is no longer needed, and returns why.
-pub(crate) fn cancel_obsolete_election(model: &mut ModelMut, id: OpId) -> Option<String> {
-    let why = format!("{}: no failover", obsolete_election_reason(model.view(), id)?);
+fn cancel_election(model: &mut ModelMut, id: OpId, why: &str) {
     // What the detector has seen led to this failover, and must not lead to the next.
     model.group.detector.reset(model.shared.now);
-    model.handover_mut(id)?.cancelled = true;
-    model.log(EntryKind::ElectionCancelled, Tone::Good, why.clone());
-    Some(why)
+    if let Some(handover) = model.handover_mut(id) {
+        handover.cancelled = true;
+    }
+    model.log(EntryKind::ElectionCancelled, Tone::Good, why);
 }
 
 /// Why an election is no longer needed: another node has become the primary, or the old one is back.
@@ -283,6 +301,12 @@ fn election_candidates(model: Model) -> Vec<NodeName> {
         .collect()
 }
 
+/// Why an election has promoted nobody.
+pub(crate) enum ElectionEnd {
+    Cancelled(String),
+    Failed(String),
+}
+
 /// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error
 /// ends the operation.
 pub(crate) fn on_poll_result(
@@ -291,7 +315,39 @@ pub(crate) fn on_poll_result(
     op: &Op,
     answers: &[PollAnswer],
     steps: Vec<ExactStep>,
-) -> Result<Vec<Effect>, String> {
+) -> Result<Vec<Effect>, ElectionEnd> {
+    let (proposal, loss_risk) = match obsolete_election_reason(model.view(), id) {
+        Some(why) => (ElectionStep::Cancel(format!("{why}: no failover")), None),
+        None => evaluate_poll(model, id, op, answers).unwrap_or_else(|why| (ElectionStep::Fail(why), None)),
+    };
+    let Some(Decision::Election(_, step)) = model.shared.decisions.decide(Decision::Election(id, proposal)) else {
+        model.shared.report_drift("the result of an election is missing");
+        return Ok(Vec::new());
+    };
+
+    match step {
+        ElectionStep::PollAgain => Ok(poll_again(model, id)),
+        ElectionStep::Fence => Ok(fence_and_poll(model, id)),
+        ElectionStep::Promote(node) => {
+            let positions = promotable_positions(model.view(), answers);
+            report_election(model, id, &positions, &node, loss_risk.as_deref(), steps);
+            Ok(promote_elected_standby(model, id, node, loss_risk))
+        }
+        ElectionStep::Cancel(why) => {
+            cancel_election(model, id, &why);
+            Err(ElectionEnd::Cancelled(why))
+        }
+        ElectionStep::Fail(why) => Err(ElectionEnd::Failed(why)),
+    }
+}
+
+/// Records the answers, and proposes the next step. A promotion comes with the reason why it may lose writes, if any.
+fn evaluate_poll(
+    model: &mut ModelMut,
+    id: OpId,
+    op: &Op,
+    answers: &[PollAnswer],
+) -> Result<(ElectionStep, Option<String>), String> {
     let is_automatic = op.origin == CommandOrigin::Lab;
     let purpose = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
 
@@ -316,7 +372,7 @@ pub(crate) fn on_poll_result(
 
     // Manual promotion is allowed while an election waits: then no second node is promoted.
     if model.view().is_promoting() || model.seen_promotion.is_some() || may_old_primary_be_starting(model.view()) {
-        return Ok(poll_again(model, id));
+        return Ok((ElectionStep::PollAgain, None));
     }
 
     for answer in answers {
@@ -367,10 +423,10 @@ pub(crate) fn on_poll_result(
                 whom,
                 hint,
             );
-            Ok(poll_again(model, id))
+            Ok((ElectionStep::PollAgain, None))
         }
         ElectionResult::Wait { .. } if may_standby_be_slow(model.view(), &standbys, received) => {
-            Ok(poll_again(model, id))
+            Ok((ElectionStep::PollAgain, None))
         }
         ElectionResult::Wait {
             have,
@@ -392,12 +448,9 @@ pub(crate) fn on_poll_result(
             ))
         }
         ElectionResult::Elected { .. } if purpose == PollPurpose::Quorum && wants_fencing(model.view()) => {
-            Ok(fence_and_poll(model, id))
+            Ok((ElectionStep::Fence, None))
         }
-        ElectionResult::Elected { node, loss_risk } => {
-            report_election(model, id, answers, &node, loss_risk.as_deref(), steps);
-            Ok(promote_elected_standby(model, id, node, loss_risk))
-        }
+        ElectionResult::Elected { node, loss_risk } => Ok((ElectionStep::Promote(node), loss_risk)),
     }
 }
 

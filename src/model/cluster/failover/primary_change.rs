@@ -119,9 +119,7 @@ pub(crate) fn follow_timeline(model: &mut ModelMut, name: &NodeName) {
     } else {
         record(model, name, ChangeKind::Resumed);
         // The positions of the earlier writes mean nothing on the new timeline.
-        if model.shared.rules.notices_restored_primaries() {
-            model.ledger.acked_wal = AckedWal::default();
-        }
+        model.ledger.acked_wal = AckedWal::default();
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Mil
             return prepare_writer(model.view(), &node);
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
-        Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
+        Milestone::Counted(_) | Milestone::Measured(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
         Milestone::Open(node) => {
             h.promoted = Some(model.shared.now);
             h.new = Some(node.clone());
@@ -144,7 +144,7 @@ impl Model<'_> {
     pub(crate) fn split_brain_risk(self, promoted: &NodeName) -> Option<String> {
         let old = self.primary_node()?;
         let is_rival = old.name != *promoted && old.is_running() && old.is_primary();
-        if !is_rival || !self.shared.rules.split_brain_is_unsafe() {
+        if !is_rival {
             return None;
         }
 

@@ -3,10 +3,10 @@
 
 use crate::cluster::failover::election::{Election, PollAnswer};
 use crate::cluster::journal::Tone;
-use crate::cluster::rules::Rules;
+use crate::cluster::old_rules::OldRule;
 use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::vocabulary::text::joined;
-use crate::{Group, Lsn, Node, NodeName, Stamp};
+use crate::{Group, Lsn, Node, NodeName, Shared, Stamp};
 
 impl Group {
     /// Standbys and running primaries that are surely ahead of this standby, and by how many bytes (the greatest
@@ -105,7 +105,7 @@ impl Group {
         &self,
         chosen: &NodeName,
         standby_position: Option<&PollAnswer>,
-        rules: Rules,
+        shared: &Shared,
     ) -> Option<String> {
         let promoted = self.node(chosen)?;
         if let Some(primary) = &self.primary
@@ -146,7 +146,7 @@ impl Group {
         let counts = |n: &&Node| {
             let has_answered = answers.iter().any(|a| a.node == n.name);
             let is_candidate = n.is_standby() && !self.has_other_history_than_primary(n);
-            has_answered || (is_candidate && rules.wildcard_includes_absent_standbys())
+            has_answered || (is_candidate && !shared.has_old_rule(OldRule::WildcardOmitsAbsentStandbys))
         };
         let standbys: Vec<NodeName> = self.nodes.iter().filter(counts).map(|n| n.name.clone()).collect();
         let rule = self.sync_rule_without_primary();

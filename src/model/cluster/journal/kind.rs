@@ -25,6 +25,8 @@ pub enum EntryKind {
     Lesson,
     /// The lesson continues, although these commands of a step have failed.
     Skipped(Vec<Command>),
+    /// A replay no longer matches its recording.
+    Drift,
     /// The entry may have had a password.
     Redacted,
 

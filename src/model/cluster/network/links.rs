@@ -258,7 +258,6 @@ pub struct Traffic {
     pub waiting: u64,
     /// Whether it is the traffic of programs other than the lab's own.
     #[serde(default)]
-    #[serde(rename = "programs")]
     pub external: bool,
 }
 

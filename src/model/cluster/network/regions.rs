@@ -13,7 +13,6 @@ use crate::vocabulary::units::{self, TIMES};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Placement {
-    #[serde(rename = "at")]
     region: RegionName,
     clients: RegionName,
 }
@@ -23,7 +22,6 @@ type Directions = Vec<(LinkEnd, LinkEnd)>;
 /// The map of the lab. A node that isn't on it has no distance to others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Regions {
-    #[serde(rename = "spots")]
     placements: BTreeMap<NodeName, Placement>,
     distances: Vec<Distance>,
 }

@@ -59,16 +59,13 @@ pub struct Node {
     /// its group.
     pub upstream: Option<NodeName>,
     /// When a command's result last set `upstream`.
-    #[serde(default)]
     pub commanded_at: Option<Stamp>,
     /// The state of its container or processes.
     pub state: NodeState,
     pub state_since: Stamp,
     /// The latest operation whose result has set `state`.
-    #[serde(default)]
     pub state_set_by: Option<OpId>,
     /// Whether another program has removed its container, and so its data.
-    #[serde(default)]
     pub is_gone: bool,
     /// The last successful sample.
     pub sample: Option<Sample>,
@@ -94,9 +91,7 @@ pub struct Node {
     /// The last lines of its log.
     pub logs: VecDeque<LogEntry>,
     /// The errors in the log of its current run.
-    #[serde(default)]
     pub errors: LoggedErrors,
-    #[serde(default)]
     pub progress: Progress,
     /// The symptoms that it had at the last tick, or until a moment before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -148,13 +143,10 @@ pub struct ReportedState {
     /// Whether its disk is full.
     pub disk_full: bool,
     /// The address in a standby's `primary_conninfo`, if it leads to no node.
-    #[serde(default)]
     pub unknown_upstream: Option<String>,
     /// An exit that is not reported yet.
-    #[serde(default)]
     pub exit: Option<UnaskedExit>,
     /// When each of its unplanned subscriptions last failed.
-    #[serde(default)]
     pub subscription_errors: BTreeMap<String, Stamp>,
 }
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::archive::segment::SEGMENT_BYTES;
 use crate::cluster::nodes::inspection::{Inspection, Wait};
 use crate::cluster::nodes::sample::{LockWait, Sample, WaitingCommit};
-use crate::cluster::rules::expects_inspections;
 use crate::{Lsn, ModelMut, Node, NodeName, Stamp};
 
 /// The end of the WAL may be in the middle of a record, which nobody can replay or decode until the rest is written. So a
@@ -100,9 +99,14 @@ impl Node {
                 .is_some_and(|now| now.ms_since(at) < INSPECTION_MAX_AGE_MS)
     }
 
+    /// Whether the checks that need inspections apply. The oldest recordings have no inspections at all.
+    pub(crate) fn has_been_inspected(&self) -> bool {
+        self.progress.inspection.is_some()
+    }
+
     pub(crate) fn lock_wait(&self) -> Option<&LockWait> {
         let (at, lock_wait) = self.progress.lock_wait.as_ref()?;
-        (self.is_recent(*at) || !expects_inspections(self)).then_some(lock_wait)
+        (self.is_recent(*at) || !self.has_been_inspected()).then_some(lock_wait)
     }
 
     pub(crate) fn record_lock_wait(&mut self, now: Stamp, lock_wait: Option<LockWait>) {

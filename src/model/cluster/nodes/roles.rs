@@ -326,7 +326,7 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
 
     let loss_risk = match &model.primary {
         Some(old) if seen.diverged => Some(format!("{name} has diverged from {old}")),
-        Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position), model.shared.rules),
+        Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position), model.shared),
         None => Some(format!("{name} became the primary without an election")),
     };
 

@@ -101,13 +101,11 @@ pub struct SlotRow {
     /// Bytes that can be written before the slot may get lost; None without `max_slot_wal_keep_size`.
     pub safe_bytes: Option<i64>,
     /// Process id of the WAL sender that uses it.
-    #[serde(default)]
     pub pid: Option<i32>,
     /// Whether it is logical: a subscription's.
     #[serde(default)]
     pub logical: bool,
     /// Why it is lost (`wal_removed`, `idle_timeout`); PostgreSQL says so from 17 on.
-    #[serde(default)]
     pub invalidated: Option<String>,
     /// Whether this copy of a subscription's slot on a standby would survive a promotion (manual, "Replication Slot
     /// Synchronization"); None if it is no copy.
@@ -208,7 +206,6 @@ pub struct Sample {
     pub settings: NodeSettings,
     /// The values of the settings that may not be lower on a standby than on its primary, in the order of
     /// [`AT_LEAST`](crate::cluster::nodes::standby_settings::AT_LEAST).
-    #[serde(default)]
     pub limits: Option<[u64; 5]>,
     /// How it is set up; None in recordings of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -356,7 +353,6 @@ pub enum NodeObservation {
     /// Another program has removed its container.
     Removed,
     /// It listens on another port than before, because another program uses the old one.
-    #[serde(rename = "Moved")]
     PortChanged {
         /// The old port.
         from: u16,
@@ -364,7 +360,6 @@ pub enum NodeObservation {
         to: u16,
     },
     /// Why this standby's connections don't reach this host, and what helps; None once they do.
-    #[serde(rename = "KeptAway")]
     HostUnreachable(Option<String>),
 }
 

@@ -20,11 +20,9 @@ pub struct SqlResult {
     pub error: Option<(String, String)>,
     /// Whether the time limit passed without an answer: the statement may still run.
     #[serde(default)]
-    #[serde(rename = "is_late")]
     pub timed_out: bool,
     /// The state of the session afterwards.
     #[serde(default)]
-    #[serde(rename = "standing")]
     pub session_state: SessionState,
 }
 

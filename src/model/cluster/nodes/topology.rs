@@ -157,7 +157,6 @@ pub struct NodePlan {
     pub group: Option<GroupName>,
     /// Its region; None in a single-region lab.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "place")]
     pub region: Option<RegionName>,
 }
 

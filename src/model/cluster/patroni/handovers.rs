@@ -25,10 +25,8 @@ pub(crate) struct Leadership {
     /// From the end of a lease until the next holder is the primary.
     pub pending: Option<Handover>,
     /// The synchronous standbys when the last lease ended.
-    #[serde(default)]
     candidates: Vec<NodeName>,
     /// The changes of the rule that may explain the loss of guaranteed writes, in words.
-    #[serde(default)]
     pub rule_changes: Vec<String>,
 }
 

@@ -55,9 +55,6 @@ impl Shared {
     pub(crate) fn record_comparison(&mut self, sides: &[GroupName; 2], selection: Option<&str>, result: &DiffResult) {
         self.copies = Some((sides.clone(), result.clone()));
         self.compared_at = self.now;
-        if !self.rules.remembers_differences() {
-            self.differences.clear();
-        }
 
         let (differing, clean) = result.differing_and_clean_tables();
         let is_same_pair = |known: &Difference| sides.iter().all(|side| known.sides.contains(side));

@@ -83,7 +83,6 @@ pub struct SharedRow {
     pub made_from: Option<String>,
     /// Whether this stands for a row that was deleted.
     #[serde(default)]
-    #[serde(rename = "gone")]
     pub deleted: bool,
     /// When it was written, as the server reports it.
     #[serde(default)]
@@ -113,10 +112,8 @@ pub struct DiffResult {
     /// For each side, whether all that it had written before has reached the other.
     pub drained: [bool; 2],
     /// Rows that are identical on both sides.
-    #[serde(rename = "alike")]
     pub identical: u64,
     /// The first rows that differ.
-    #[serde(rename = "apart")]
     pub differences: Vec<RowDifference>,
     /// How many rows differ.
     pub differing: u64,
@@ -125,15 +122,12 @@ pub struct DiffResult {
     pub missing: [u64; 2],
     /// Rows that change too often to be compared.
     #[serde(default)]
-    #[serde(rename = "moving")]
     pub changing: u64,
     /// The first rows that differ in a table that isn't the lab's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "strange")]
     pub other_tables: Vec<OtherRowDifference>,
     /// Whether more rows may differ: the comparison stopped early.
     #[serde(default)]
-    #[serde(rename = "more")]
     pub is_incomplete: bool,
     /// The tables that differ, if several were compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -286,8 +280,6 @@ pub struct ConflictOutcome {
     /// Whether PostgreSQL counts conflicts at all (18 and later).
     pub counts: bool,
     /// The row as both have it now, and the side that wrote it (0 or 1); None if it is gone or differs.
-    #[serde(default)]
-    #[serde(rename = "left")]
     pub survivor: Option<(SharedRow, usize)>,
     /// The error that the second side returned, if it refused the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]

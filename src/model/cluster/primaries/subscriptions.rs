@@ -69,7 +69,6 @@ pub struct SubscriptionStatus {
     /// Age of the newest change that has arrived, in microseconds; None if that can't be known.
     pub age_us: Option<u64>,
     /// How late changes arrive, in microseconds: `age_us` without the time between two beats, or since the last sample.
-    #[serde(default)]
     pub lag_us: Option<u64>,
     /// How often PostgreSQL counted an error: a change that couldn't be applied, or a publisher that went away.
     pub errors: u64,
@@ -129,11 +128,6 @@ impl Shared {
     /// The subscriptions between groups that the screen draws: the planned ones, then those that were created by hand.
     pub fn drawn_subscriptions(&self) -> impl Iterator<Item = &SubscriptionStatus> {
         self.subscription_status.iter().chain(&self.unplanned_status)
-    }
-
-    /// Whether the screen draws any subscription.
-    pub fn has_drawn_subscriptions(&self) -> bool {
-        self.drawn_subscriptions().next().is_some()
     }
 }
 

@@ -242,12 +242,7 @@ impl Model<'_> {
         let throttled = down.rate.is_some() || back.rate.is_some();
         // A standby replies only to a complete message, and that may take longer than any reply is due.
         let is_receiving = standby.is_some_and(|node| node.is_responding() && node.receiver().is_some());
-        if throttled
-            && is_receiving
-            && !down.blocks()
-            && !back.blocks()
-            && self.shared.rules.tolerates_throttled_replies()
-        {
+        if throttled && is_receiving && !down.blocks() && !back.blocks() {
             return false;
         }
 
@@ -260,10 +255,7 @@ impl Model<'_> {
     /// When a receiver's regular reply is overdue. It comes at least once in its own `wal_receiver_status_interval`,
     /// unless that is 0. A receiver that isn't a standby of the lab is taken to have its upstream's setting.
     pub(crate) fn reply_due_us(self, upstream: &Node, standby: Option<&Node>) -> i64 {
-        let sample = match standby {
-            Some(standby) if self.shared.rules.uses_standbys_status_interval() => standby.sample.as_ref(),
-            _ => upstream.sample.as_ref(),
-        };
+        let sample = standby.unwrap_or(upstream).sample.as_ref();
         match sample.map_or(10_000, |sample| sample.settings.wal_receiver_status_interval_ms) {
             0 => i64::MAX,
             interval_ms => (interval_ms + self.shared.extended(1_000)) as i64 * 1_000,

@@ -294,7 +294,7 @@ impl ModelMut<'_> {
 
         // A failover can end before the writer's next report. The commits in its last one don't wait on the new server.
         let has_left_dead_server = previous_target.and_then(|n| self.node(n)).is_some_and(Node::is_down);
-        if has_left_dead_server && self.shared.rules.forgets_waits_on_dead_servers() {
+        if has_left_dead_server {
             self.writer.pulse.waiting.clear();
         }
 

@@ -15,6 +15,7 @@ use crate::cluster::network::links::{self, LinkEnd};
 use crate::cluster::nodes::roles::SeenPromotion;
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::restore::RecoveryLog;
@@ -39,7 +40,6 @@ pub struct Group {
     /// now, and no other primary runs.
     pub primary: Option<NodeName>,
     /// A promotion that `primary` is about to follow.
-    #[serde(default)]
     pub seen_promotion: Option<SeenPromotion>,
     pub system_identifier: Option<u64>,
     /// The message reported when a node's system identifier changed. After that, writes can no longer be verified.
@@ -59,13 +59,10 @@ pub struct Group {
     /// Whether the rule now in force covers what earlier rules guaranteed.
     pub rule_coverage: durability_guarantee::RuleCoverage,
     /// The strongest rule that a former primary has had since the user last set one.
-    #[serde(default)]
     pub rule_before_promotion: Option<SyncRule>,
     /// The nodes that `remove` has removed. Their slots may still exist.
-    #[serde(default)]
     pub removed_nodes: BTreeSet<NodeName>,
     /// The commands that have failed since the last change to the cluster, and when.
-    #[serde(default)]
     pub failed_commands: Vec<(Stamp, Command)>,
     /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which
     /// guarantees ended with that is in the ledger.
@@ -74,7 +71,6 @@ pub struct Group {
     /// Failovers and switchovers, oldest first.
     pub handovers: Vec<Handover>,
     /// The changes of the primary since the cluster was built, oldest first.
-    #[serde(default)]
     pub primary_changes: Vec<PrimaryChange>,
     /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.
     pub late_standbys: BTreeMap<NodeName, NodeName>,
@@ -97,10 +93,8 @@ pub struct Group {
     pub reported_waiting: usize,
     /// The points of the charts.
     pub history: ChartHistory,
-    #[serde(default)]
     pub commit_cost: CommitCost,
     /// The lanes of the timeline.
-    #[serde(default)]
     pub incidents: IncidentLog,
     /// The WAL archive.
     #[serde(default, skip_serializing_if = "Archive::is_unused")]
@@ -223,7 +217,7 @@ impl ModelMut<'_> {
     /// Records the state in which an operation has left a node, unless a later operation has already changed it.
     pub(crate) fn set_node_state_after(&mut self, op: OpId, name: &NodeName, state: NodeState) {
         let Some(node) = self.group.node_mut(name) else { return };
-        if node.state_set_by > Some(op) && self.shared.rules.keeps_command_order() {
+        if node.state_set_by > Some(op) && !self.shared.has_old_rule(OldRule::CommandsOverlap) {
             return;
         }
         node.state_set_by = Some(op);

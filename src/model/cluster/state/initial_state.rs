@@ -13,7 +13,6 @@ use crate::cluster::nodes::topology::NodePlan;
 use crate::cluster::patroni::Patroni;
 use crate::cluster::primaries::shared_rows::ConflictPolicy;
 use crate::cluster::restore::RecoveryLog;
-use crate::cluster::rules::Rules;
 use crate::cluster::work::client_log::ClientLog;
 use crate::cluster::work::durability_guarantee::RuleCoverage;
 use crate::cluster::work::ledger::Ledger;
@@ -22,7 +21,7 @@ use crate::{Lab, LabStage, ModelMut, Node, Writer};
 /// Sets up the groups and starts bring-up.
 pub(crate) fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.init_groups(config.topology.groups());
-    lab.shared.rules = Rules::of(&config);
+    lab.shared.old_rules = config.old_rules.unwrap_or_default();
     lab.shared.lab = config.lab;
     lab.shared.runtime = config.runtime;
     lab.shared.source = config.source;
@@ -46,7 +45,8 @@ pub(crate) fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
         model.reset_patroni();
         Vec::new()
     });
-    let id = lab.nth_mut(0).register_op(None, CommandOrigin::Lab);
+    let id = lab.shared.next_op_id();
+    lab.nth_mut(0).register_op(id, None, CommandOrigin::Lab);
     vec![Effect::Run(id, Action::BringUp(lab.shared.topology.clone()))]
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
 use crate::cluster::failover::handover::Handover;
+use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::work::ledger::Ledger;
 use crate::vocabulary::error_report::ErrorKind;
 use crate::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
@@ -23,7 +24,6 @@ pub struct Op {
     /// For a promotion: why the election wasn't safe, if it wasn't.
     pub unsafe_election: Option<String>,
     /// Why it may lose acknowledged writes, for its result.
-    #[serde(default)]
     pub loss_risk: Option<String>,
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
@@ -46,8 +46,22 @@ pub(crate) const MAX_FINISHED_OPS: usize = 64;
 impl Shared {
     /// Takes the number of the next operation.
     pub(crate) fn next_op_id(&mut self) -> OpId {
-        self.next_op += 1;
-        OpId(self.next_op - 1)
+        self.claim_op_id(OpId(self.next_op))
+    }
+
+    /// Takes the number that a decision has given to an operation.
+    pub(crate) fn claim_op_id(&mut self, id: OpId) -> OpId {
+        self.next_op = self.next_op.max(id.0.saturating_add(1));
+        id
+    }
+
+    /// Reports, once, that a recording has something that its replay can't account for.
+    pub(crate) fn report_drift(&mut self, what: &str) {
+        if self.drifted_at.is_none() {
+            self.drifted_at = Some(self.now);
+            let text = format!("from here on, this replay may differ from what the lab did: {what}");
+            self.log(EntryKind::Drift, Tone::Bad, text);
+        }
     }
 
     /// Keeps how an operation ended, for callers that wait for it.
@@ -151,11 +165,10 @@ impl<'a> Model<'a> {
 
 impl ModelMut<'_> {
     /// Registers an operation that the lab itself starts.
-    pub(crate) fn register_op(&mut self, command: Option<Command>, origin: CommandOrigin) -> OpId {
-        let id = self.shared.next_op_id();
+    pub(crate) fn register_op(&mut self, id: OpId, command: Option<Command>, origin: CommandOrigin) -> &mut Op {
+        self.shared.claim_op_id(id);
         let op = self.view().op(command, origin);
-        self.shared.ops.insert(id, op);
-        id
+        self.shared.ops.entry(id).insert_entry(op).into_mut()
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::CommandOrigin;
+use crate::cluster::decisions::Decisions;
 use crate::cluster::journal::Journal;
 use crate::cluster::messages::Platform;
 use crate::cluster::network::links::{Links, Traffic};
@@ -13,6 +16,7 @@ use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::conflict_row::ConflictRow;
 use crate::cluster::primaries::delivery::Delivery;
 use crate::cluster::primaries::differences::Difference;
@@ -124,17 +128,18 @@ pub struct Shared {
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
     pub has_external_clients: bool,
-    #[serde(default)]
     pub other_writers: OtherWriters,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
     pub stall_ended_at: Option<Stamp>,
     /// Whether replab's own timers are firing late.
-    #[serde(default)]
     pub is_overloaded: bool,
-    #[serde(default)]
     pub overload_ended_at: Option<Stamp>,
-    #[serde(default)]
-    pub rules: crate::cluster::rules::Rules,
+    /// Empty, except in the replay of a recording that holds no decisions.
+    pub old_rules: BTreeSet<OldRule>,
+    #[serde(skip)]
+    pub decisions: Decisions,
+    /// When a replay first failed to do what the recorded lab did.
+    pub drifted_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that the user ran: a lesson may run its own right after it.

@@ -22,8 +22,7 @@
 //!    `tests/postgres/causes/symptoms.rs` otherwise. If the course teaches it and SQL can detect it,
 //!    `assets/checks.sql` must show it too. Add a `[[healthy]]` case for any valid setup that looks similar.
 //! 7. Regenerate the manual's tables. If you added a problem, mention it in `CHANGELOG.md`, because it changes the
-//!    exit code. If a lesson can wait for it, or the lab refuses a command because of it, it needs a new version of
-//!    `Rules` in `src/model/cluster/rules.rs`.
+//!    exit code.
 
 use serde::{Deserialize, Serialize};
 

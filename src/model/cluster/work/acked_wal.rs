@@ -31,7 +31,6 @@ struct WalSpan {
 pub struct AckedWal {
     spans: VecDeque<WalSpan>,
     /// The primary's position at the first sample: nothing is known of earlier writes.
-    #[serde(default)]
     start: Option<Lsn>,
     /// The primary's position at its last sample.
     end: Option<Lsn>,

@@ -158,7 +158,7 @@ impl ComparisonColumn {
     }
 }
 
-/// One alternative and its measurements.
+/// One alternative and its measurements. Its JSON is part of the documented report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ComparisonCase {
     /// Its name in conditions.

@@ -29,13 +29,10 @@ pub struct RuleCoverage {
     rule: String,
     state: CoverageState,
     /// The last other rule that covered all guarantees.
-    #[serde(default)]
     earlier_rule: String,
     /// The end of the WAL that an earlier rule may have guaranteed, until the active rule covers it.
-    #[serde(default)]
     earlier_wal: Option<Lsn>,
     /// The standby whose removal has changed what `*` stands for, if that was the latest change.
-    #[serde(default)]
     removed_standby: Option<NodeName>,
 }
 

@@ -188,7 +188,6 @@ pub struct Ledger {
     /// split brain, these are all the old primary's writes.
     pub voided: BTreeMap<String, WriteIds>,
     /// The writes that had been acknowledged when the primary last changed.
-    #[serde(default)]
     acked_by_earlier_primaries: WriteIds,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     pub had_sync_rule: bool,
@@ -196,9 +195,7 @@ pub struct Ledger {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_unflushed_commits: bool,
     /// Where in the primary's WAL the latest acknowledged writes are.
-    #[serde(default)]
     pub acked_wal: AckedWal,
-    #[serde(default)]
     pub(crate) timeline_writes: TimelineWrites,
     counts: LedgerCounts,
 }

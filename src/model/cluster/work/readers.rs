@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::nodes::topology::RegionName;
 use crate::cluster::work::stale_share::{RecentReads, StaleShare};
-use crate::vocabulary::error_report::node_of_released_read_error;
 use crate::vocabulary::text::quote_input;
 use crate::{NodeName, Stamp};
 
@@ -191,13 +190,10 @@ pub struct ReadStats {
     /// Reads that lacked an acknowledged write that the primary has.
     pub stale: u64,
     /// Stale reads that lacked a write of the reading client itself.
-    #[serde(rename = "own")]
     pub missing_own_write: u64,
     /// Reads that showed less than the same client had seen before.
-    #[serde(rename = "back")]
     pub went_back_in_time: u64,
     /// The most writes that one read lacked.
-    #[serde(rename = "most")]
     pub max_missing_writes: u64,
     /// The longest time since a missing write was acknowledged, in microseconds.
     pub oldest_us: u64,
@@ -285,7 +281,6 @@ impl ReadStats {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPulse {
     /// The number of the plan that these reads followed.
-    #[serde(rename = "asked")]
     pub generation: u64,
     /// Length of the interval in microseconds.
     pub interval_us: u64,
@@ -297,9 +292,8 @@ pub struct ReadPulse {
     pub p99_us: Option<u64>,
     /// The last reason why a client couldn't read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "trouble")]
     pub last_error: Option<String>,
-    /// The node of `last_error`. Recordings of the released versions lack it.
+    /// The node of `last_error`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_node: Option<NodeName>,
 }
@@ -310,7 +304,6 @@ pub struct Readers {
     /// What they were asked to do; None if there are no readers.
     pub plan: Option<ReaderPlan>,
     /// What they were to do at first: `reset` returns to it.
-    #[serde(default)]
     pub first: Option<ReaderPlan>,
     /// Number of the plan.
     pub generation: u64,
@@ -323,9 +316,7 @@ pub struct Readers {
     /// The last minute: when, reads that could be evaluated, and how many of them were stale.
     pub recent: VecDeque<(Stamp, u64, u64)>,
     /// The last seconds of all servers together, and of each one that is read from.
-    #[serde(default)]
     pub latest: RecentReads,
-    #[serde(default)]
     pub latest_by_node: BTreeMap<NodeName, RecentReads>,
 }
 
@@ -346,8 +337,6 @@ impl Readers {
             return;
         }
 
-        let released = || node_of_released_read_error(pulse.last_error.as_ref()?);
-        pulse.failed_node = pulse.failed_node.clone().or_else(released);
         if pulse.nodes.is_empty() {
             // No client could read since the last report, so the last error still applies.
             pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());

@@ -87,7 +87,6 @@ pub struct Verification {
     pub primary: Option<NodeName>,
     pub nodes: BTreeMap<NodeName, NodeTally>,
     /// How many writes were acknowledged when the reading began.
-    #[serde(default)]
     pub acked_count: u64,
     /// Acknowledged writes that the primary lacks.
     pub lost: u64,
@@ -122,16 +121,12 @@ pub struct Verification {
     /// The rows on the primary that came from other groups.
     pub foreign: WriteIds,
     /// The rows of this group's clients on the primary, if other groups get them.
-    #[serde(default)]
     pub own_rows: WriteIds,
     /// Their writes that the primary lacks, but that another group may have got before a failover.
-    #[serde(default)]
     pub absent_rows: WriteIds,
     /// How the primary differs from the other groups' for good. It doesn't affect the verdict.
-    #[serde(default)]
     pub undelivered: Vec<UndeliveredRows>,
     /// Whether a difference from another group is known, or hasn't been ruled out since a failover.
-    #[serde(default)]
     pub primaries_may_differ: bool,
     /// The changes of shared rows that the primary has; None if it couldn't say.
     pub written: Option<Vec<WriterChanges>>,

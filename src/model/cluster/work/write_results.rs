@@ -46,8 +46,7 @@ fn split_brain_behind_acks(model: Model) -> Option<String> {
     let rival = model
         .rival_primaries()
         .find(|rival| model.writer.arrived.as_ref() == Some(&rival.name))?;
-    let why = describe_split_brain(&rival.name, model.primary.as_ref()?);
-    model.shared.rules.split_brain_is_unsafe().then_some(why)
+    Some(describe_split_brain(&rival.name, model.primary.as_ref()?))
 }
 
 /// Records the writer's metrics, and adds a point to the charts.

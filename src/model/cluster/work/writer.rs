@@ -53,7 +53,6 @@ pub struct Writer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished_burst: Option<Burst>,
     /// Whether the last `write` was a step of the lesson.
-    #[serde(default)]
     pub is_burst_from_lesson: bool,
 }
 

@@ -8,6 +8,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::symptom::Symptom;
 use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
 use crate::commands::checks::{
@@ -148,7 +149,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
             Symptom::NotReplaying,
         ];
         let is_of_no_use = matches!(finding.symptom, Symptom::NoLogin | Symptom::FollowsRival)
-            && model.shared.rules.rejoins_streaming_standbys_that_are_of_no_use();
+            && !model.shared.has_old_rule(OldRule::StreamingStandbyCannotRejoin);
         (OF_REPLICATION.contains(&finding.symptom) || is_of_no_use) && model.needs_badge(finding)
     };
     let is_broken = model.findings_of(node).iter().any(breaks_it);

@@ -10,6 +10,7 @@ use crate::cluster::command::{
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::patroni::{SCOPE, ServiceState};
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::{require_no_handover, require_no_pending_start, require_node, require_running};
@@ -297,7 +298,7 @@ impl CommandHandler for ManagedCommand {
         let Self::Power(action, name) = self else {
             return Vec::new();
         };
-        let applies_freeze = model.shared.rules.applies_freeze_at_once_under_patroni();
+        let applies_freeze = !model.shared.has_old_rule(OldRule::PatroniFreezeAwaitsEvent);
         match (action, model.view().node(name).map(|node| &node.state)) {
             (PowerAction::Kill | PowerAction::Stop, _) => {
                 let code = if *action == PowerAction::Kill { 137 } else { 0 };

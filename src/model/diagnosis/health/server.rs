@@ -41,22 +41,13 @@ pub(super) fn check_copies<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
 
 impl<'a> Model<'a> {
     /// Finds a server that refuses new connections for a reason that won't pass by itself. An unknown error must recur.
-    pub(super) fn check_logins(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+    pub(super) fn check_logins(node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if let Some(inspections) = node.inspections()
             && let Some(why) = &inspections.last.login_error
-            && self
-                .is_lasting_refusal(why)
-                .unwrap_or(inspections.last.is_login_error_repeated)
+            && is_lasting_refusal(why).unwrap_or(inspections.last.is_login_error_repeated)
         {
             found.push(Finding::new(node, Symptom::NoLogin, Cause::ClientError(why)));
         }
-    }
-
-    /// None for an error that the lab doesn't know.
-    fn is_lasting_refusal(self, why: &str) -> Option<bool> {
-        let known = find_client_error(why)?;
-        let is_known = known.name != CauseName::HbaRejectForClients || self.shared.rules.knows_rejected_logins();
-        is_known.then_some(!known.may_pass)
     }
 
     /// Finds a recent error that replication has caused for one of the user's clients.
@@ -122,7 +113,7 @@ impl<'a> Model<'a> {
         }
 
         let why = node.unreachable.as_ref().map(|(_, why)| why.message.as_str());
-        if let Some(why) = why.filter(|why| self.is_lasting_refusal(why) == Some(true)) {
+        if let Some(why) = why.filter(|why| is_lasting_refusal(why) == Some(true)) {
             return Some((Symptom::NoAnswer, Cause::ClientError(why)));
         }
 
@@ -142,4 +133,9 @@ impl<'a> Model<'a> {
             _ => (Symptom::Starting, Cause::Unknown),
         })
     }
+}
+
+/// None for an error that the lab doesn't know.
+fn is_lasting_refusal(why: &str) -> Option<bool> {
+    find_client_error(why).map(|known| !known.may_pass)
 }

@@ -79,8 +79,8 @@ impl<'a> Model<'a> {
 
         let is_newer_than = |ms| error.is_some_and(|error: &LoggedError| self.shared.now.ms_since(error.at) < ms);
         if self.is_seen_streaming(node) && !is_newer_than(RECENT_ERROR_MS) {
-            let is_own_source = streams_from_itself(node) && self.shared.rules.reports_streaming_from_itself();
-            return (is_own_source || self.is_fed_by_a_circle(node)).then_some((Symptom::NotConnected, Cause::Circle));
+            let is_in_circle = streams_from_itself(node) || self.is_fed_by_a_circle(node);
+            return is_in_circle.then_some((Symptom::NotConnected, Cause::Circle));
         }
 
         if node.source().is_some_and(|source| source.peer.address.is_empty()) {
@@ -128,10 +128,6 @@ impl<'a> Model<'a> {
 
     /// The problem of a standby that is streaming from a server that gets none of the primary's WAL itself.
     fn cascade_problem(self, node: &'a Node) -> Option<(Symptom, Cause<'a>)> {
-        if !self.shared.rules.requires_wal_from_primary() {
-            return None;
-        }
-
         // The limit ends a cycle of upstreams.
         let mut upstreams =
             successors(self.group.upstream_of(node), |up| self.group.upstream_of(up)).take(self.nodes.len());
@@ -190,7 +186,7 @@ impl<'a> Model<'a> {
         };
         let may_be_normal =
             node.sample.as_ref()?.may_end_inside_record() || stalled_ms < self.shared.extended(STALLED_REPLAY_MS);
-        if cause == Cause::Unknown && may_be_normal && self.shared.rules.tolerates_normal_replay_stalls() {
+        if cause == Cause::Unknown && may_be_normal {
             return None;
         }
         Some((Symptom::NotReplaying, cause))

@@ -9,7 +9,6 @@ use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::primaries::subscription_status::describe_forwarding_loop;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::cluster::rules::expects_inspections;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::explanation::{Diagnosis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject, SubscriptionCause};
@@ -161,7 +160,7 @@ impl<'a> Model<'a> {
             Some(problem) => return Some(problem),
             None => match readings {
                 Some(readings) => progress_symptom(readings)?,
-                None if !expects_inspections(node) => return None,
+                None if !node.has_been_inspected() => return None,
                 None => unchecked("the lab's query of pg_stat_activity is failing or is too slow"),
             },
         };

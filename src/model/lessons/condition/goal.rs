@@ -1,34 +1,9 @@
 //! Describes a condition as a goal, with its current value.
 
-use crate::lessons::condition::{Comparison, Condition, QuantityValue};
-use crate::{Model, Stamp};
+use crate::Model;
+use crate::lessons::condition::{Comparison, Condition};
 
 impl Condition {
-    /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
-    pub fn describe_as_goal(&self, model: Model) -> String {
-        let (holds, value) = if self.metric.belongs_to_group(model) {
-            self.holds_with_value(model)
-        } else {
-            (false, QuantityValue::Unknown)
-        };
-        let wanted = self.metric.prefix_with_group_name(self.describe_target());
-        let read_at = self.metric.last_measured_at(model).map(Stamp::format_elapsed);
-        if holds {
-            // A value that isn't live may be out of date by now, so its time is shown.
-            return match read_at {
-                Some(clock) => format!("{wanted}, at {clock}"),
-                None => wanted,
-            };
-        }
-
-        if value == QuantityValue::Unknown {
-            return wanted;
-        }
-
-        let when = read_at.map_or_else(|| "now".to_owned(), |clock| format!("at {clock}"));
-        format!("{wanted} ({when}: {})", self.metric.quantity.format_rounded(&value))
-    }
-
     /// The current value, and apart from it the target: "acknowledged writes that are lost: 80; goal: 0".
     pub fn describe_progress(&self, model: Model) -> String {
         let metric = &self.metric;
@@ -95,44 +70,20 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::work::verdict::Verification;
-    use crate::{Group, Lab, Node};
 
     #[test]
-    fn goal_shows_target_and_current_value() {
-        let mut model = Lab::from(Group {
-            primary: Some("p".parse().unwrap()),
-            ..Group::default()
-        });
-        model.groups[0].nodes = vec![Node::new("s1".parse().unwrap(), None)];
-        model.groups[0].verification = Some(Verification {
-            at: Stamp(72_000_000),
-            lost: 81,
-            ..Verification::default()
-        });
-
+    fn a_target_is_put_into_words() {
         for (condition, expected) in [
-            ("primary != p", "a primary other than p (now: p)"),
+            ("primary != p", "a primary other than p"),
             ("primary = p", "primary: p"),
-            ("verdict(a) = sound", "a: no guaranteed write is lost"),
+            ("verdict = sound", "no guaranteed write is lost"),
             ("rule != off", "a rule is set"),
-            ("rule(a) = off", "a: no rule is set"),
-            ("state(s1) = frozen", "s1 is frozen (now: created)"),
+            ("state(s1) = frozen", "s1 is frozen"),
             ("replay_lag(s1) < 20kB", "s1 is less than 20 kB behind"),
-            ("level ~ remote", "synchronous_commit: text with \"remote\" (now: on)"),
-            (
-                "lost <= 20",
-                "acknowledged writes that are lost: at most 20 (at 01:12: 81)",
-            ),
-            ("lost = 81", "acknowledged writes that are lost: 81, at 01:12"),
+            ("level ~ remote", "synchronous_commit: text with \"remote\""),
+            ("lost <= 20", "acknowledged writes that are lost: at most 20"),
         ] {
-            assert_eq!(
-                condition
-                    .parse::<Condition>()
-                    .unwrap()
-                    .describe_as_goal(model.first_group()),
-                expected
-            );
+            assert_eq!(condition.parse::<Condition>().unwrap().describe_target(), expected);
         }
     }
 }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::nodes::topology::GroupName;
 use crate::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 use crate::lessons::condition::{ConditionError, suggestion, words};
-use crate::vocabulary::aliases::{resolve_alias, spelling_for_recordings};
 use crate::vocabulary::terms::worded;
 use crate::{Model, NodeName, Stamp};
 
@@ -167,7 +166,7 @@ impl fmt::Display for Metric {
 
 impl From<Metric> for String {
     fn from(metric: Metric) -> Self {
-        spelling_for_recordings(&metric.to_string())
+        metric.to_string()
     }
 }
 
@@ -193,7 +192,7 @@ impl FromStr for Metric {
 
         let quantity = QUANTITIES
             .iter()
-            .find(|q| q.name == resolve_alias(name))
+            .find(|q| q.name == name)
             .ok_or_else(|| suggestion::unknown_quantity(name))?;
 
         let parse_name = |text: &str| text.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));

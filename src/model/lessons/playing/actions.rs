@@ -2,10 +2,10 @@
 
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
+use crate::cluster::old_rules::OldRule;
 use crate::commands::routing;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::StepProgress;
-use crate::vocabulary::reworded::contains_quotation;
 use crate::vocabulary::text::joined;
 use crate::{Op, OpId};
 
@@ -23,7 +23,12 @@ impl LessonRunner<'_> {
 
     /// Submits a lesson command, and returns its operations; the error says why it is refused.
     pub(super) fn submit_command(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
+        let left_before = self.lab.shared.decisions.left_to_follow();
         let (ops, effects) = routing::request_command(self.lab, command.clone(), CommandOrigin::Script)?;
+        if left_before.is_some() && left_before == self.lab.shared.decisions.left_to_follow() {
+            self.wait_for_recording(None);
+        }
+
         self.script_mut().record_sql(command, &ops);
         self.effects.extend(effects);
         Ok(ops)
@@ -162,9 +167,10 @@ impl LessonRunner<'_> {
 
         let script = self.script();
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
-        let may_try_again = script.goal.is_learners_attempt || !self.lab.shared.rules.recognises_effects();
+        let may_try_again = script.goal.is_learners_attempt;
+        let has_other_words = self.lab.shared.has_old_rule(OldRule::RefusalsHaveOtherWords);
         match self.current_step().refused.clone() {
-            Some(part) if contains_quotation(&why, &part) => {
+            Some(part) if why.contains(&part) || has_other_words => {
                 self.finish_step(true, format!("refused, as expected: {why}"))
             }
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),

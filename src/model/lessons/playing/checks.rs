@@ -1,5 +1,6 @@
 //! Steps that wait for conditions, and the evidence that they report.
 
+use crate::cluster::old_rules::OldRule;
 use crate::cluster::work::verdict::Verification;
 use crate::lessons::condition::{Condition, QuantityValue, format_log_line};
 use crate::lessons::playing::LessonRunner;
@@ -143,7 +144,7 @@ impl LessonRunner<'_> {
     fn pause_for_unknown_value(&mut self, since: Stamp) -> bool {
         let held = self.held_since();
         let may_pause = held.is_some() || self.lab.shared.is_overloaded;
-        if !may_pause || !self.lab.shared.rules.pauses_for_unknown_values() {
+        if !may_pause || self.lab.shared.has_old_rule(OldRule::UnknownValueIsUnmet) {
             return false;
         }
 
@@ -156,9 +157,8 @@ impl LessonRunner<'_> {
     /// Whether a condition holds, and its value. A goal doesn't count a reading that is out of date.
     pub(super) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
         let is_goal = !self.script().current_goal_conditions().is_empty();
-        let must_be_current = is_goal && self.lab.shared.rules.ignores_outdated_readings();
         let is_outdated = |group| condition.metric().needs_new_reading(self.lab.group_at(group));
-        if must_be_current && self.lab.group_of(condition).is_some_and(is_outdated) {
+        if is_goal && self.lab.group_of(condition).is_some_and(is_outdated) {
             return (false, QuantityValue::Unknown);
         }
         self.lab.check(condition)

@@ -1,8 +1,7 @@
 //! Notices when the learner stops or promotes a server that the step didn't ask for, and has the cost of a mistake
 //! measured.
 //!
-//! Nothing here moves the lesson, so older recordings replay as they were played. The screen shows the mistake instead
-//! of the text.
+//! Nothing here moves the lesson. The screen shows the mistake instead of the text.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::{Model, Node, NodeName};
 impl LessonRunner<'_> {
     /// Records a new mistake, or follows up the recorded one. Called whenever the lesson has to wait.
     pub(super) fn track_mistakes(&mut self) {
-        if !self.script().is_interactive() || !self.lab.shared.rules.recognises_effects() {
+        if !self.script().is_interactive() {
             return;
         }
 

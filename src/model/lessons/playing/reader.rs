@@ -2,8 +2,10 @@
 
 use crate::Lab;
 use crate::cluster::command::Command;
+use crate::cluster::decisions::Decision;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::{Effect, Playback};
+use crate::cluster::old_rules::OldRule;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Bookmark, Jump, MistakeKind, Step, StepProgress};
 
@@ -107,11 +109,6 @@ impl LessonRunner<'_> {
             Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
-            Playback::Resume(chapter) => {
-                let skipped = self.script().skipped_texts.clone();
-                self.jump_to_chapter(chapter);
-                self.script_mut().skipped_texts = skipped;
-            }
             Playback::Restart => self.restart(),
             Playback::Auto => self.toggle_autoplay(),
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
@@ -242,7 +239,19 @@ impl LessonRunner<'_> {
     /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
     fn jump_to_step(&mut self, target_step: usize) {
         let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
-        let target_step = limit.map_or(target_step, |(limit, _)| limit);
+        let to = limit.map_or(target_step, |(limit, _)| limit);
+        let caveat = limit.map_or(String::new(), |(_, obstacle)| {
+            format!(": a student's copy can't pass {obstacle}; your results are kept")
+        });
+
+        match self.decide(Decision::Jumped { to }) {
+            Some(decision) if decision == (Decision::Jumped { to }) => self.start_jump(to, &caveat),
+            Some(recorded) => self.carry_out(&recorded),
+            None => {}
+        }
+    }
+
+    pub(super) fn start_jump(&mut self, target_step: usize, caveat: &str) {
         let earlier_jump = self.script().jump.clone();
         let what = if earlier_jump.is_some() {
             "going instead"
@@ -279,23 +288,19 @@ impl LessonRunner<'_> {
             Some(chapter) => format!("\"{chapter}\""),
             None => format!("step {}", target_step + 1),
         };
-        let why = limit.map_or(String::new(), |(_, obstacle)| {
-            format!(": a student's copy can't pass {obstacle}; your results are kept")
-        });
-        self.log_to_journal(Tone::Plain, format!("{what} to {name}{why}"));
+        self.log_to_journal(Tone::Plain, format!("{what} to {name}{caveat}"));
     }
 
     /// A step of the lab has failed. If the learner may be the cause, the lesson offers to rebuild the cluster and to
     /// run the step again; a second failure stands. Returns whether it does.
     pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
-        let rules = self.lab.shared.rules;
-        let may_be_learners_fault = rules.recognises_effects() && script.learner_acted && script.is_interactive();
+        let may_be_learners_fault = script.learner_acted && script.is_interactive();
         if !may_be_learners_fault || script.showing_solution || script.has_given_up {
             return false;
         }
 
-        if !rules.asks_before_rebuild() {
+        if self.lab.shared.has_old_rule(OldRule::RebuildsWithoutAsking) {
             self.rebuild_and_retry(why);
         } else if script.mistake.is_none() {
             self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
@@ -351,6 +356,10 @@ impl LessonRunner<'_> {
     }
 
     fn abort_jump(&mut self, why: &str) {
+        if self.decide(Decision::LessonStopped).is_none() {
+            return;
+        }
+
         let script = self.script_mut();
         script.at = script.at.max(script.steps.len());
         script.jump = None;

@@ -2,6 +2,7 @@
 
 use crate::Group;
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::old_rules::OldRule;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 
@@ -13,7 +14,7 @@ impl LessonRunner<'_> {
     /// has reached by itself, is left to `Space`: the learner may not have read the step's text yet.
     pub(super) fn finish_if_target_is_reached(&mut self) -> bool {
         let since = self.step_started_at();
-        if !self.lab.shared.rules.recognises_effects() || !self.script().is_learners_turn() {
+        if !self.script().is_learners_turn() {
             return false;
         }
 
@@ -55,7 +56,7 @@ impl LessonRunner<'_> {
     /// Whether the step is done as soon as a certain server is out of service.
     fn only_asks_for_a_stop(&self) -> bool {
         let stops_node = |command: &Command| command.facts().node_taken_down().is_some();
-        self.lab.shared.rules.recognises_early_stops()
+        !self.lab.shared.has_old_rule(OldRule::EarlyStopIsMissed)
             && !self.current_step().has_target_state()
             && self.script().expected_command().is_some_and(stops_node)
     }
@@ -63,7 +64,7 @@ impl LessonRunner<'_> {
     /// Whether the cluster can reach the target state by itself, and the lab has seen nothing of the learner in this turn.
     fn may_be_clusters_work(&self) -> bool {
         let shared = &self.lab.shared;
-        if !shared.rules.waits_for_slow_readers() {
+        if shared.has_old_rule(OldRule::ClusterEndsTurn) {
             return false;
         }
 

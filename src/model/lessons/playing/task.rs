@@ -2,6 +2,7 @@
 //! runs its own solution.
 
 use crate::cluster::command::CommandOrigin;
+use crate::cluster::decisions::Decision;
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
@@ -172,7 +173,7 @@ impl LessonRunner<'_> {
     }
 
     /// What the learner did for the goal is part of the lesson.
-    fn close_task(&mut self) {
+    pub(super) fn close_task(&mut self) {
         let script = self.script_mut();
         script.showing_solution = false;
         script.interfering_command = None;
@@ -287,7 +288,15 @@ impl LessonRunner<'_> {
             return;
         }
 
+        if let Some(decision) = self.decide(Decision::SolutionShown { step: first_step }) {
+            self.carry_out(&decision);
+        }
+    }
+
+    pub(super) fn go_back_to_solution(&mut self, first_step: usize) {
         let script = self.script_mut();
+        script.is_ahead_of_recording = false;
+        script.proposed_result = None;
         script.results.truncate(first_step);
         script.statements.retain(|statement| statement.step < first_step);
         script.at = first_step;

@@ -2,6 +2,7 @@
 
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
+use crate::cluster::old_rules::OldRule;
 use crate::commands::checks::is_streaming;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::debrief::CostSample;
@@ -15,7 +16,7 @@ const HEALTHY_LAG_BYTES: u64 = 1 << 20;
 
 impl LessonRunner<'_> {
     pub(super) fn poll_task_step(&mut self) -> bool {
-        if self.script().is_fast_forwarding() || !self.lab.shared.rules.prepares_tasks() {
+        if self.script().is_fast_forwarding() || self.lab.shared.has_old_rule(OldRule::TaskBeginsAtOnce) {
             return self.finish_step(true, String::new());
         }
 

@@ -5,6 +5,7 @@
 use crate::cluster::command::{Command, Sql};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
+use crate::cluster::old_rules::OldRule;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{Script, Step, StepProgress};
 use crate::{Group, Lab, OpId};
@@ -22,10 +23,7 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
     }
 
     let names = || runner.lab.groups.iter().flat_map(Group::node_names);
-    let rules = runner.lab.shared.rules;
-    let is_wanted = |wanted: &Command| {
-        wanted.is_equivalent(command, names()) && (rules.normalises_sql() || sql_words(wanted) == sql_words(command))
-    };
+    let is_wanted = |wanted: &Command| wanted.is_equivalent(command, names());
     let is_watch = |command: &Command| command.facts().changes_watch;
 
     // The lesson's texts and conditions are about its own query.
@@ -37,7 +35,8 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
             .flat_map(Step::commands)
             .any(is_watch);
     let is_expected = script.expected_command().is_some_and(is_wanted);
-    let is_late = rules.waits_for_slow_readers() && late_command(script).is_some_and(is_wanted);
+    let is_late =
+        !runner.lab.shared.has_old_rule(OldRule::ClusterEndsTurn) && late_command(script).is_some_and(is_wanted);
     let wrong_node = script
         .expected_command()
         .and_then(|wanted| describe_wrong_node(wanted, command));
@@ -74,12 +73,6 @@ fn late_command(script: &Script) -> Option<&Command> {
         [command] if is_recent => Some(command),
         _ => None,
     }
-}
-
-/// The words of a command's SQL, without the last semicolon; None if it runs no SQL.
-fn sql_words(command: &Command) -> Option<Vec<&str>> {
-    let text = command.sql()?.text.trim().trim_end_matches(';');
-    Some(text.split_whitespace().collect())
 }
 
 /// The message for a learner who has run the step's statement on the wrong node; None for any other command.

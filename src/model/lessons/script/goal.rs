@@ -20,7 +20,6 @@ pub struct GoalQuery {
     /// The node that runs it.
     pub node: NodeName,
     /// SQL, which runs read-only as the lesson's role; or a line of `sh`.
-    #[serde(alias = "sql")]
     pub text: String,
     /// Whether it is a line of `sh`. Its value is "yes" if it exits with 0, else "no".
     #[serde(default)]
@@ -63,31 +62,23 @@ pub struct GoalProgress {
     /// Whether it holds without anything that the learner did during the step, so that nothing is left to do.
     pub is_already_reached: bool,
     /// Whether the learner has given a command or typed in a shell during the step.
-    #[serde(default)]
     pub has_learner_input: bool,
     /// Whether the command in progress is the learner's, not the lab's.
     pub is_learners_attempt: bool,
     /// Why the goal can't be reached any more.
     pub dead_end: Option<String>,
     /// In a drill: when the lab began to count the acknowledged writes, because the rest of the goal held.
-    #[serde(default)]
     pub counted_at: Option<Stamp>,
     /// Since when the step's `during` has been paused, because a value is unknown.
-    #[serde(default)]
     pub paused_at: Option<Stamp>,
     /// One for each entry of the step's feedback, once it is polled.
-    #[serde(default)]
     pub feedback_readings: Vec<QueryReading>,
     /// One for each node whose configuration files the step may change.
-    #[serde(default)]
     pub config_readings: BTreeMap<NodeName, QueryReading>,
     /// What is wrong with those files, or else the sentence of the first entry that has one.
-    #[serde(default)]
     pub feedback: Option<String>,
     /// Whether that is the sentence of an entry without a condition or a query, which says only that work is left.
-    #[serde(default)]
     pub is_feedback_general: bool,
-    #[serde(default)]
     pub test: Box<RepairTest>,
 }
 

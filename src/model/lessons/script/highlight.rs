@@ -64,26 +64,6 @@ impl ScreenPart {
     pub fn is_cluster(self) -> bool {
         matches!(self, Self::Cluster | Self::Wal | Self::OwnRow)
     }
-
-    /// Whether this part's keyword means the node in a lab that has a node of that name. That is so for all keywords
-    /// that came later than the first ones, since older lessons may use them for nodes.
-    pub fn yields_to_node(self) -> bool {
-        let is_reserved = matches!(
-            self,
-            Self::Cluster
-                | Self::Replication
-                | Self::Waiting
-                | Self::Rule
-                | Self::Writes
-                | Self::Reads
-                | Self::Compared
-                | Self::Latency
-                | Self::Rate
-                | Self::Slots
-                | Self::Journal
-        );
-        !is_reserved
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -61,6 +61,11 @@ impl StepRecord {
         self.has_outcome() || self.hints > 0
     }
 
+    /// Whether sums of its numbers can't overflow. It may be from a stranger's file.
+    pub(crate) fn is_plausible(&self) -> bool {
+        u32::try_from(self.ms).is_ok() && u16::try_from(self.hints.max(self.attempts)).is_ok()
+    }
+
     /// Whether its points are decided.
     pub fn has_outcome(&self) -> bool {
         self.outcome() != Self::default()

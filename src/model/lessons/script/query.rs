@@ -16,7 +16,6 @@ pub struct LessonQuery {
     pub background: bool,
     /// How long it is repeated until the result is right; None: it runs once.
     pub within_ms: Option<u64>,
-    #[serde(rename = "wanted")]
     pub expected: ExpectedResult,
 }
 

@@ -23,13 +23,10 @@ pub struct RepairTest {
     /// A node whose shell is running one of the learner's commands.
     pub busy_shell: Option<NodeName>,
     /// Whether the learner has typed in a shell, and hasn't asked for the test since.
-    #[serde(default)]
     pub needs_request: bool,
     /// The lesson's own experiment that is in progress.
-    #[serde(default)]
     pub fault: Option<FaultTestRun>,
     /// The debrief's lost writes before this task's test first found any.
-    #[serde(default)]
     pub lost_writes_before: Option<u64>,
 }
 

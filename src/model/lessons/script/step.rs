@@ -9,8 +9,6 @@ use crate::lessons::script::{
     ShortestRepair,
 };
 
-mod one_or_many;
-
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
 /// The result of a solution's step that didn't run.
@@ -21,7 +19,6 @@ pub enum StepKind {
     /// Narration (markdown).
     Say(String),
     /// What an action has done to the cluster (markdown). It stays until it was read.
-    #[serde(rename = "Look")]
     Observe(String),
     /// Commands, one after another.
     Do(Vec<Command>),
@@ -86,7 +83,6 @@ pub struct Step {
     pub within_ms: Option<u64>,
     /// For a `do`: whether the learner runs it in an interactive lesson.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[serde(rename = "you")]
     pub by_learner: bool,
     /// For a text: the label of the key that it introduces.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,14 +96,12 @@ pub struct Step {
     pub note: Option<String>,
     /// For a text: what to highlight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "at")]
     pub highlights: Vec<HighlightTarget>,
     /// For a text: the metrics that it mentions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub show: Vec<Metric>,
     /// Whether it belongs to the lab's own solution of a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[serde(rename = "solves")]
     pub is_solution: bool,
     /// For a task: whether earlier journal entries stay hidden until its goal is reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -119,7 +113,7 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reveals_causes: bool,
     /// For a text: what must hold while it is read.
-    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "one_or_many")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<Condition>,
     /// For a `do` that the learner runs: the conditions of its target state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -300,7 +294,7 @@ impl Step {
 }
 
 /// The result of a step.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StepResult {
     /// Whether it went as the lesson expects.
     pub ok: bool,
@@ -309,7 +303,7 @@ pub struct StepResult {
     /// The value seen, or why it failed.
     pub detail: String,
     /// `detail` worded for the user; empty if there is no such wording.
-    #[serde(rename = "told", default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub wording: String,
     /// The line of a server's log that it has found, if it looks for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

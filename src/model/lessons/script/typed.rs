@@ -22,11 +22,7 @@ impl Script {
     pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
         let command = self.expected_command()?;
         let is_recognised = command.has_observable_effect() || self.current_step()?.has_target_state();
-        if model.shared.rules.recognises_effects() && is_recognised {
-            command.by_hand(model)
-        } else {
-            None
-        }
+        if is_recognised { command.by_hand(model) } else { None }
     }
 
     /// What to type in a shell for the learner's turn; empty if it is not their turn, or if it can't be done there.

@@ -3,7 +3,6 @@
 use replab_model::Model;
 use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, all_command_specs};
 use replab_model::cluster::patroni::ETCD;
-use replab_model::vocabulary::aliases::resolve_alias;
 
 use crate::input::keys::{EJECT, SHARE};
 
@@ -86,7 +85,7 @@ fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![new_completion(typed, *help)];
     }
-    let Some(spec) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else {
+    let Some(spec) = all_command_specs().find(|s| s.verb == verb) else {
         return Vec::new();
     };
 

@@ -140,13 +140,13 @@ fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) 
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
 
-    let others = model
+    let source = model
         .upstream_of(node)
         .into_iter()
         .chain(model.primary_node())
-        .chain(model.rival_primaries());
-    let is_source = |other: &&Node| other.name != *name || model.shared.rules.notices_restored_primaries();
-    let Some(source) = others.filter(is_source).find(|other| other.history.is_some()) else {
+        .chain(model.rival_primaries())
+        .find(|other| other.history.is_some());
+    let Some(source) = source else {
         return;
     };
 

@@ -1,0 +1,52 @@
+//! Every recording of formats 1 and 2 in the git history keeps the outcomes that 0.4.0 gave it. It needs no servers, but is
+//! too slow for `cargo test`. `tests/recordings/history.txt` has each file's git ID, and a hash of its outcomes.
+
+use std::process::Command;
+
+use replab_recording::{FORMAT, Header, RecordingIndex, entries};
+use sha2::{Digest as _, Sha256};
+
+use crate::support::outcomes::outcomes;
+use crate::support::recordings::{encode, messages};
+use crate::support::skip::require;
+
+fn read_blob(id: &str) -> Option<Vec<u8>> {
+    let mut git = Command::new("git");
+    let output = git
+        .args(["-C", env!("CARGO_MANIFEST_DIR"), "cat-file", "blob", id])
+        .output()
+        .ok()?;
+    output.status.success().then_some(output.stdout)
+}
+
+#[lab_test(extended)]
+fn every_recording_keeps_its_outcomes() {
+    let header = Header {
+        replab_recording: FORMAT,
+        ..Header::default()
+    };
+    for line in include_str!("../recordings/history.txt").lines() {
+        let (id, pinned) = line.split_once(' ').unwrap();
+        let Some(file) = read_blob(id) else {
+            require(false, "the git history is missing, or the clone is shallow");
+            return;
+        };
+        assert_eq!(RecordingIndex::load(&file).unwrap().0.warning(), None, "{id}");
+
+        let (today, lab) = outcomes(entries(&file));
+        let hash: String = Sha256::digest(&today)[..8]
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        assert_eq!(
+            hash, pinned,
+            "`git cat-file blob {id}` now has these outcomes:\n{today}"
+        );
+
+        let (_, followed) = outcomes(entries(&encode(&header, &messages(&file).collect::<Vec<_>>())));
+        assert!(
+            followed == lab,
+            "{id} ends differently once it is stored with its decisions"
+        );
+    }
+}
