@@ -1,9 +1,11 @@
 //! A lab's whole history in a file: the messages that it received, and what it decided because of each.
 //!
 //! The file is a sequence of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one
-//! is a chunk: a few seconds of messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each chunk starts with a
-//! [`ChainLink`] to the previous member, so that a missing, duplicated or swapped chunk is detected. Each has its own
-//! checksum, so everything before a corrupt chunk can be read.
+//! is a chunk: a few seconds of messages, one `[microseconds, message]` per line. If a message has led to decisions,
+//! the next line has them. An empty chunk marks the end.
+//!
+//! Each chunk starts with a [`ChainLink`] to the previous member, so that a missing, duplicated or swapped chunk is
+//! detected. Each has its own checksum, so everything before a corrupt chunk can be read.
 
 use std::io::{Read as _, Write as _};
 

@@ -1,5 +1,5 @@
-//! A set of numbers kept as ranges, so that millions of consecutive ids need little memory. A tree, as in `rangemap`, would
-//! have to search for each write, whereas this appends it.
+//! A set of numbers kept as ranges, so that millions of consecutive ids need little memory. A tree, as in
+//! `rangemap`, would have to search for each write, whereas this appends it.
 
 use serde::{Deserialize, Serialize};
 

@@ -62,7 +62,7 @@ fn labs_own_failure_in_a_turn_ends_the_lesson() {
     lab.key(Playback::Next);
     fail_last_action(&mut lab);
     assert_eq!(lab.script().fatal_step_index(), Some(0));
-    assert_eq!(lab.is_yours(), Some(0).is_none());
+    assert!(!lab.is_yours());
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn drill_waits_for_its_fault_to_show() {
         shown_order: Vec::new(),
     });
     lab.wait(2_000);
-    assert!(lab.script().at == 1);
+    assert_eq!(lab.script().at, 1);
 
     lab.frozen("s1");
     lab.wait(2_000);
@@ -136,7 +136,7 @@ fn drill_waits_for_its_fault_to_show() {
 #[test]
 fn turn_stays_open_if_the_cluster_reaches_its_target_by_itself() {
     const TURN: &str = r#"step = [{ do = "write 5", you = true, done = "state(s1) = frozen" }, { say = "Done" }]"#;
-    for (has_typed, stays_open, deviates) in [(false, true, false), (true, false, false)] {
+    for (has_typed, stays_open) in [(false, true), (true, false)] {
         let mut lab = Lab::live(TURN, true);
         lab.wait_ms(50);
         if has_typed {
@@ -146,6 +146,6 @@ fn turn_stays_open_if_the_cluster_reaches_its_target_by_itself() {
         assert_eq!(lab.is_yours(), stays_open);
 
         lab.asked("write 5");
-        assert_eq!(lab.script().deviating_command.is_some(), deviates);
+        assert_eq!(lab.script().deviating_command, None);
     }
 }

@@ -1,8 +1,6 @@
 //! What all groups of a lab have in common: time, engine, links, operations, journal and lesson.
 
-use std::collections::BTreeMap;
-
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
