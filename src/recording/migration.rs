@@ -1,6 +1,6 @@
 //! Reads the messages of formats 1 and 2 as today's. Their names, spellings and wordings are known only here.
 //!
-//! These formats hold no decisions, so a replay makes them again, under the [`rules`] of the release that wrote the file.
+//! These formats hold no decisions, so a replay makes them again, under the rules of the release that wrote the file.
 //! Converting a line twice gives the same line, because `rewrite` leaves today's messages in an old file.
 
 use std::borrow::Cow;

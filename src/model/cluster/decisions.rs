@@ -5,7 +5,7 @@
 //! therefore change freely, whereas diagnosis and wording are always today's.
 //!
 //! Live labs and replays run the same code. Wherever it would make a decision, it *proposes* that to
-//! [`Decisions::decide`], and acts on the answer. A live lab gets its own proposal back. A replay gets the recorded
+//! `Decisions::decide`, and acts on the answer. A live lab gets its own proposal back. A replay gets the recorded
 //! decision, or none if the recorded lab made no such decision at this point. `update/follow.rs` then carries out the
 //! recorded decisions that today's code hasn't proposed.
 
