@@ -207,7 +207,7 @@ fn slow_application_is_examined_after_its_migrations() {
         for n in 1 2 3 4 5 6; do psql -X -c "CREATE TABLE t$n ()" -c "INSERT INTO keyed VALUES ($n)" || exit 9; sleep 0.4; done
         psql -Xc "CREATE FUNCTION buy() RETURNS void LANGUAGE sql AS 'INSERT INTO loose VALUES (1)'"
         while sleep 3; do while echo 'SELECT buy();'; do sleep 1; done | psql -X; done"#;
-    let report = exam(&env, "--only switchover --writes buy --ttl 1s --recover 3s", script, 1);
+    let report = exam(&env, "--only switchover --ttl 1s --recover 3s", script, 1);
     assert_eq!(report.trials[0].metrics.stale_connections, 1, "{report:?}");
 }
 
