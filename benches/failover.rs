@@ -146,8 +146,7 @@ async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()>
                 .journal
                 .entries()
                 .next_back()
-                .map(|e| e.text.clone())
-                .unwrap_or_default();
+                .map_or_default(|e| e.text.clone());
             return Err(format!("timed out waiting for {what}; last: {last}").into());
         }
         tokio::select! {

@@ -32,7 +32,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn frames(bench: &mut Bench) -> Run<()> {
-    let cases = [
+    let cases = vec![
         ("idle", crate::models::live(15, ""), Panel::Cluster, ""),
         ("loaded", loaded(), Panel::Cluster, ""),
         ("timeline", after_incident(), Panel::Timeline, "❄ frozen"),

@@ -37,9 +37,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7.0.1
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/rust
       - run: bash .ci/macos-lints
   chart:
     runs-on: ubuntu-24.04

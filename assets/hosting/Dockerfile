@@ -1,6 +1,6 @@
 # replab with everything that its lessons need (docs/teaching/hosting.md). Build it in the repository's top directory:
 #   docker build -f assets/hosting/Dockerfile --target lab -t replab .
-ARG RUST_IMAGE=rust:1.95
+ARG RUST_IMAGE=rust:1.100
 # Debian 14 is the first release that has PostgreSQL 18 and ttyd.
 ARG DEBIAN_IMAGE=debian:forky-slim
 

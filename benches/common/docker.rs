@@ -130,7 +130,8 @@ impl ManualSetup {
             .name(&format!("replab-bench-{name}"))
             .build();
         let made = self.docker.create_container(Some(options), body).await?;
-        Ok(self.docker.start_container(&made.id, None).await?)
+        self.docker.start_container(&made.id, None).await?;
+        Ok(())
     }
 }
 

@@ -73,8 +73,7 @@ pub fn last_entry(lab: &LabSession) -> String {
         .journal
         .entries()
         .next_back()
-        .map(|entry| entry.text.clone())
-        .unwrap_or_default()
+        .map_or_default(|entry| entry.text.clone())
 }
 
 pub fn name(text: &str) -> NodeName {

@@ -172,7 +172,7 @@ mod tests {
             let text = generate_scenario_draft(seed, 90_000).to_toml();
             prop_assert_eq!(&text, &generate_scenario_draft(seed, 90_000).to_toml());
             let read = replab_scenario::parse("chaos", &text);
-            prop_assert!(read.is_ok(), "{}", read.err().map(|e| e.to_string()).unwrap_or_default());
+            prop_assert!(read.is_ok(), "{}", read.err().map_or_default(|e| e.to_string()));
             prop_assert_eq!(read.unwrap().topology.patroni.map(|plan| plan.etcd_members), Some(3));
         }
     }

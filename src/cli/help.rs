@@ -171,7 +171,7 @@ pub fn build_clap_command() -> Command {
         overview += &format!("{heading}:\n");
         for (name, option_sets) in subcommands {
             let about = root.find_subcommand(name).and_then(Command::get_about);
-            overview += &format!("  {name:<12} {}\n", about.map(ToString::to_string).unwrap_or_default());
+            overview += &format!("  {name:<12} {}\n", about.map_or_default(ToString::to_string));
             let applies = |arg: &Arg| {
                 option_sets
                     .iter()

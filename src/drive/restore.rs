@@ -148,8 +148,7 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     let removed = lab
         .nodes()
         .get(name)
-        .map(|handle| handle.sampler_token.clone())
-        .unwrap_or_default();
+        .map_or_default(|handle| handle.sampler_token.clone());
 
     tokio::select! {
         () = removed.cancelled() => return Err(Failure::Other(format!("{name} was removed in the meantime"))),

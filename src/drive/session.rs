@@ -98,9 +98,7 @@ impl Session {
             self.console = Some(console);
         }
 
-        let waited = wait
-            .map(|wait| format!(", after waiting for {wait}"))
-            .unwrap_or_default();
+        let waited = wait.map_or_default(|wait| format!(", after waiting for {wait}"));
 
         match answer.results() {
             Ok(mut results) => Ok(Ok(results.pop().unwrap_or_default())),

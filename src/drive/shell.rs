@@ -52,7 +52,7 @@ pub async fn open_shell(lab: &Context, node: &NodeName, mut spec: ShellSpec) -> 
 /// A node without shells doesn't get it, because its server would use it for a lesson's connection strings too.
 async fn write_passfile_once(lab: &Context, node: &NodeName) -> Result<()> {
     let handle = lab.nodes().get(node).cloned();
-    let is_written = handle.map(|handle| handle.shell_passfile).unwrap_or_default();
+    let is_written = handle.map_or_default(|handle| handle.shell_passfile);
     let files = [conf::shell_passfile(&lab.passwords)];
     is_written
         .get_or_try_init(|| lab.runtime.write_files(node, &files))

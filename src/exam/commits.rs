@@ -386,7 +386,7 @@ impl<'a> Committed<'a> {
         } else {
             "the data was changed twice"
         };
-        let first = first.map(NetChange::describe).unwrap_or_default();
+        let first = first.map_or_default(NetChange::describe);
         let why = format!("{twice}. The first {first}, and the second {}.", again.describe());
         let advice = match again.updated_columns().join(" and ").as_str() {
             "" => USE_A_KEY.to_owned(),

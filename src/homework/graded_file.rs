@@ -68,7 +68,7 @@ impl GradedFile {
             account: played.account.clone(),
             result: GradedHandIn {
                 file,
-                started: played.started.map(|at| at.to_string()).unwrap_or_default(),
+                started: played.started.map_or_default(|at| at.to_string()),
                 replab: played.version.clone(),
                 part,
                 ..GradedHandIn::default()

@@ -376,7 +376,8 @@ fn add_table(tables: &mut Vec<String>, table: &str) {
 /// A startup message has pairs of a name and a value. The database defaults to the user's name.
 fn database_of_startup_message(body: &[u8]) -> String {
     let words: Vec<&[u8]> = body.split(|byte| *byte == 0).collect();
-    let value = |name: &[u8]| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+    let (pairs, _) = words.as_chunks::<2>();
+    let value = |name: &[u8]| pairs.iter().find(|pair| pair[0] == name).map(|pair| pair[1]);
     let database = value(b"database").or_else(|| value(b"user")).unwrap_or_default();
     String::from_utf8_lossy(database).into_owned()
 }

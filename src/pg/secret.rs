@@ -241,7 +241,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cache = dir.path().join("cache");
         let first = TemplateKey::load_or_create(&cache).unwrap();
-        assert!(first == TemplateKey::load_or_create(&cache).unwrap());
+        assert_eq!(first, TemplateKey::load_or_create(&cache).unwrap());
         let mode = fs::metadata(cache.join("template-key")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(&cache).unwrap().count(), 1);

@@ -125,7 +125,7 @@ fn findings(report: &Report) -> Vec<String> {
 /// The sections that have rows, in the order of the page. The learner's come first.
 fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
     let script = lab.shared.lesson();
-    let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
+    let mut sections = report.learner.as_ref().map_or_default(LearnerReport::sections);
     if let Some(script) = script {
         sections.push(takeaways_section(script));
         sections.push(questions_section(script));
@@ -218,7 +218,7 @@ pub(super) fn format_stamp(at: Stamp) -> String {
 }
 
 fn to_string_or_empty(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 fn about_section(report: &Report, lab: &Lab) -> ReportSection {

@@ -196,9 +196,7 @@ pub fn boot_id() -> String {
 }
 
 fn pid_namespace() -> String {
-    fs::read_link("/proc/self/ns/pid")
-        .map(|link| link.to_string_lossy().into_owned())
-        .unwrap_or_default()
+    fs::read_link("/proc/self/ns/pid").map_or_default(|link| link.to_string_lossy().into_owned())
 }
 
 /// Whether a process with this id exists, of any user.

@@ -193,7 +193,7 @@ pub fn load_and_check(name: &str, consent: Consent) -> Result<Diagnostics, LoadE
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// No shipped lesson and no file of that name.
-    #[error("there is no lesson `{name}`{}; `replab list` shows them all", .near.as_ref().map(|n| format!("; did you mean `{n}`?")).unwrap_or_default())]
+    #[error("there is no lesson `{name}`{}; `replab list` shows them all", .near.as_ref().map_or_default(|n| format!("; did you mean `{n}`?")))]
     Unknown {
         /// The name that was asked for.
         name: String,

@@ -370,7 +370,7 @@ impl StepParser<'_, '_> {
         };
 
         let hint = number.checked_sub(1).and_then(|index| self.task_hints.get(index));
-        let lines = hint.map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
+        let lines = hint.map_or_default(|hint| ShellLine::all_in(hint));
         if lines.is_empty() {
             let why = format!("the task has no hint {number} with a code block of commands such as `p$ pg_ctl reload`");
             self.reader.error(text.span, why);

@@ -99,8 +99,7 @@ pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
 fn read_values(text: &str) -> Table {
     FileReader::new("", &variants::decode(text))
         .parse_and_check_toml(&LESSON)
-        .map(|tree| to_table(&tree))
-        .unwrap_or_default()
+        .map_or_default(|tree| to_table(&tree))
 }
 
 fn to_table(table: &DeTable<'_>) -> Table {

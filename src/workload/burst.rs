@@ -65,7 +65,7 @@ impl BurstCounter {
         self.is_pending()
             && self
                 .unsent
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, take_one)
                 .is_ok()
     }
 

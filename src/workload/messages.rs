@@ -29,7 +29,7 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterCo
     };
     WriterConfig {
         target,
-        name: plan.target.as_ref().map(ToString::to_string).unwrap_or_default(),
+        name: plan.target.as_ref().map_or_default(ToString::to_string),
         clients: plan.clients,
         rate,
         level: plan.level,

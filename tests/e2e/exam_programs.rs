@@ -287,7 +287,7 @@ impl Program {
                     .await?
             }
         };
-        Ok(rows.first().map(|row| row.get(0)).unwrap_or_default())
+        Ok(rows.first().map_or_default(|row| row.get(0)))
     }
 
     async fn count(&self, client: &Client, query: &str, number: u64) -> Result<u64, Error> {

@@ -29,15 +29,13 @@ use crate::support::harness::{Harness, name};
 /// The problems of a node of any group.
 fn problems(lab: &Lab, node: &str) -> Vec<Diagnosis> {
     let status = lab.status().nodes.into_iter().find(|status| status.name == name(node));
-    status.map(|status| status.problems).unwrap_or_default()
+    status.map_or_default(|status| status.problems)
 }
 
 /// The problems and the warnings of a node of any group.
 fn findings(lab: &Lab, node: &str) -> Vec<Diagnosis> {
     let status = lab.status().nodes.into_iter().find(|status| status.name == name(node));
-    status
-        .map(|status| [status.problems, status.warnings].concat())
-        .unwrap_or_default()
+    status.map_or_default(|status| [status.problems, status.warnings].concat())
 }
 
 async fn until_cause(harness: &mut Harness, node: &str, cause: &str) -> Diagnosis {

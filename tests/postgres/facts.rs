@@ -256,8 +256,9 @@ async fn a_timeout_in_a_procedure_fires(harness: &mut Harness) {
     assert!(reported.contains(CANCELLED), "{reported}");
     harness.command("set statement_timeout 0 on p").await;
     harness.until_psql("p", "SELECT count(*) FROM replab.probe", "1").await;
-    assert!(
-        harness.model().node(&name("s1")).unwrap().state == replab_model::cluster::nodes::sample::NodeState::Frozen
+    assert_eq!(
+        harness.model().node(&name("s1")).unwrap().state,
+        replab_model::cluster::nodes::sample::NodeState::Frozen
     );
 }
 

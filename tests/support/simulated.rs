@@ -174,8 +174,7 @@ impl Lab {
             .journal
             .entries()
             .next_back()
-            .map(|e| e.text.clone())
-            .unwrap_or_default()
+            .map_or_default(|e| e.text.clone())
     }
 }
 

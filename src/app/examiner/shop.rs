@@ -1,6 +1,5 @@
 //! The lesson command `exam`: runs the built-in shop through one trial, then restores the cluster.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -104,7 +103,7 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
 }
 
 /// Counts the orders and errors in the shop's output, and reports them regularly.
-async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Vec<u8>>) -> Infallible {
+async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Vec<u8>>) -> ! {
     let mut activity = ShopActivity::default();
     let mut line = Vec::new();
     let mut ordered_at = Instant::now();

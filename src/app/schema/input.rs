@@ -108,7 +108,7 @@ impl Lines {
         }
 
         self.ends_within_line = !text.ends_with(b"\n");
-        for line_end in [b'\n', b'\r'] {
+        for line_end in *b"\n\r" {
             if text[start..].last() == Some(&line_end) {
                 text.pop();
             }

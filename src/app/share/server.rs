@@ -2,7 +2,6 @@
 //! takes votes.
 
 use std::collections::{HashMap, HashSet};
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
@@ -48,7 +47,7 @@ const MAX_GUESSES: usize = 30;
 const GUESS_PERIOD: Duration = Duration::from_mins(1);
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
 
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+type Body = UnsyncBoxBody<Bytes, !>;
 
 /// A running server. Dropping it closes all connections.
 #[derive(Debug)]
@@ -207,7 +206,7 @@ async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
 async fn serve_connection(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
     // hyper asks for the next event only when it has buffer space, so each such request shows that the viewer reads.
     let progress = Arc::new(Notify::new());
-    let service = service_fn(|request| async { Ok::<_, Infallible>(site.respond(request, from, &progress).await) });
+    let service = service_fn(|request| async { Ok::<_, !>(site.respond(request, from, &progress).await) });
     let mut http = http1::Builder::new();
     tokio::select! {
         _ = http.keep_alive(false).max_buf_size(BUFFER_BYTES).serve_connection(TokioIo::new(stream), service) => {}

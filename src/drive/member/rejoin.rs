@@ -226,7 +226,7 @@ async fn require_login(lab: &Context, node: &NodeName, source: &NodeName) -> Res
 
     let script = programs::replication_login_script(&link::open_link_to_upstream(lab, node, source).await?);
     let tried = lab.runtime.run_script(node, &script, READ_TIMEOUT).await;
-    let output = tried.map(|job| job.output).unwrap_or_default();
+    let output = tried.map_or_default(|job| job.output);
     match output.lines().find_map(|line| line.split_once("FATAL:  ")) {
         Some((_, refusal)) => Err(Failure::Other(format!(
             "{source} refuses {node}: {refusal}; {node} was not stopped"

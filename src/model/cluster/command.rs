@@ -134,7 +134,7 @@ pub enum ParseCommandError {
     #[error("type a command, for example `stop s1`")]
     Empty,
     /// There is no such verb.
-    #[error("unknown command `{verb}`{}", .near.map(|n| format!("; did you mean `{n}`?")).unwrap_or_default())]
+    #[error("unknown command `{verb}`{}", .near.map_or_default(|n| format!("; did you mean `{n}`?")))]
     Verb {
         /// What was typed.
         verb: String,
@@ -145,7 +145,7 @@ pub enum ParseCommandError {
     #[error("did you mean `{0:.80}`?")]
     WordOrder(String),
     /// The verb is right, the arguments are not.
-    #[error("{}usage: {verb} {usage} ({help})", .why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default())]
+    #[error("{}usage: {verb} {usage} ({help})", .why.as_ref().map_or_default(|why| format!("{why}; ")))]
     Usage {
         /// What is wrong with the arguments; None if no arguments were given.
         why: Option<String>,

@@ -36,10 +36,7 @@ impl CommandHandler for NodeCommand {
         Ok(Started::Work(match self.clone() {
             Self::PowerAction(power, node) => Action::Power(power, node),
             Self::Raise(node) => {
-                let shortfalls = model
-                    .node(&node)
-                    .map(|n| model.setting_shortfalls(n))
-                    .unwrap_or_default();
+                let shortfalls = model.node(&node).map_or_default(|n| model.setting_shortfalls(n));
                 Action::Raise {
                     node,
                     settings: shortfalls.into_iter().map(|s| (s.setting, s.needed)).collect(),

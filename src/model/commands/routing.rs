@@ -128,7 +128,7 @@ pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
     let accepted = start_in_groups(lab, command, |model, command| {
         requests::start_admitted_command(model, OpId(model.shared.next_op), command, CommandOrigin::Script)
     });
-    accepted.map(|(_, effects)| effects).unwrap_or_default()
+    accepted.map_or_default(|(_, effects)| effects)
 }
 
 fn start_in_groups(

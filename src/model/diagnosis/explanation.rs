@@ -98,7 +98,7 @@ impl Diagnosis {
     pub(super) fn quoting(self, error: Option<&LoggedError>) -> Self {
         Self {
             sqlstate: error.and_then(LoggedError::sqlstate).map(str::to_owned),
-            evidence: [error.map(LoggedError::lines).unwrap_or_default(), self.evidence].concat(),
+            evidence: [error.map_or_default(LoggedError::lines), self.evidence].concat(),
             ..self
         }
     }
@@ -112,7 +112,7 @@ impl Diagnosis {
     pub(crate) fn fixed_by(self, model: Model, command: impl Into<Command>) -> Self {
         let command = command.into();
         Self {
-            fix: command.by_hand(model).map(|by_hand| by_hand.lines).unwrap_or_default(),
+            fix: command.by_hand(model).map_or_default(|by_hand| by_hand.lines),
             lab_command: Some(command),
             ..self
         }

@@ -28,10 +28,7 @@ impl<'a> Model<'a> {
 
     /// Whether `server` continues from a restore that has undone some of the WAL that `other` has.
     pub(super) fn was_restored_behind(self, server: &Node, other: &Node) -> bool {
-        let ancestry = server
-            .history
-            .map(|own| self.timeline_ancestry(own))
-            .unwrap_or_default();
+        let ancestry = server.history.map_or_default(|own| self.timeline_ancestry(own));
         self.primary_changes.iter().any(|change| {
             change.history.is_some_and(|history| ancestry.contains(&history)) && self.has_wal_undone_by(change, other)
         })

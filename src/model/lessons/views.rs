@@ -33,7 +33,7 @@ impl Lab {
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
     pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
-        let shown = script.map(Script::shown_metrics).unwrap_or_default();
+        let shown = script.map_or_default(Script::shown_metrics);
         let watched = script
             .and_then(Script::current_step)
             .map_or(&[][..], Step::conditions)

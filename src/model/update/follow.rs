@@ -40,7 +40,7 @@ pub(super) fn follow_remaining_decisions(lab: &mut Lab) {
 
 pub(super) fn scores_of(lab: &Lab) -> Scores {
     let script = lab.shared.lesson();
-    script.map(|script| script.learner.steps.clone()).unwrap_or_default()
+    script.map_or_default(|script| script.learner.steps.clone())
 }
 
 /// A live lab stores how a message has changed the scores. A replay discards those changes, and makes the recorded ones.

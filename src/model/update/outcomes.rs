@@ -231,7 +231,7 @@ fn on_failed(model: &mut ModelMut, op: &Op, error: &ErrorReport, steps: Vec<Exac
 
 /// Adds to a failure the error of a server that ended during the operation, or of the standby that it was about.
 fn with_logged_error(model: Model, op: &Op, why: String) -> String {
-    let facts = op.command.as_ref().map(Command::facts).unwrap_or_default();
+    let facts = op.command.as_ref().map_or_default(Command::facts);
     let is_to_stream =
         |node: &&Node| facts.starts_node(&node.name) || (facts.repoints && facts.names.first() == Some(&node.name));
     let ended = model

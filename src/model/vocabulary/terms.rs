@@ -79,7 +79,7 @@ macro_rules! terms {
         }
 
         impl FromStr for $name {
-            type Err = std::convert::Infallible;
+            type Err = !;
 
             fn from_str(word: &str) -> Result<Self, Self::Err> {
                 Ok(word.into())

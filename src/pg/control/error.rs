@@ -63,7 +63,7 @@ impl From<tokio_postgres::Error> for ControlError {
                 code: escape_control_chars(db.code().code()),
                 message: escape_control_chars(db.message()),
                 detail: db.detail().map(escape_control_chars),
-                routine: db.routine().map(escape_control_chars).unwrap_or_default(),
+                routine: db.routine().map_or_default(escape_control_chars),
             }));
         }
 

@@ -65,7 +65,8 @@ impl Container {
     }
 
     pub(super) async fn start(&self) -> Result<()> {
-        self.docker.start_container(&self.id, None).await.failed(&self.what)
+        self.docker.start_container(&self.id, None).await.failed(&self.what)?;
+        Ok(())
     }
 
     pub(super) async fn inspect(&self) -> Result<ContainerInspectResponse> {

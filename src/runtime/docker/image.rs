@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, ImageInspect};
-use bollard::query_parameters::LogsOptionsBuilder;
+use bollard::query_parameters::{InspectImageOptions, LogsOptionsBuilder};
 use futures_util::StreamExt;
 use replab_model::POSTGRES;
 use replab_pg::versions;
@@ -76,7 +76,7 @@ pub struct Image {
 /// The image if this machine has it; an error if it can't be used.
 pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<Image>> {
     for name in choice.candidate_image_names() {
-        let found = engine.docker.inspect_image(&name).await;
+        let found = engine.docker.inspect_image(&name, None::<InspectImageOptions>).await;
         if let Some(found) = none_if_not_found(found, &format!("look for image {name}"))? {
             return validate_postgres_image(engine, name, found).await.map(Some);
         }

@@ -2,7 +2,7 @@
 
 use bollard::Docker;
 use bollard::models::ContainerSummaryStateEnum as State;
-use bollard::query_parameters::{ListImagesOptionsBuilder, RemoveImageOptionsBuilder};
+use bollard::query_parameters::{InspectImageOptions, ListImagesOptionsBuilder, RemoveImageOptionsBuilder};
 use futures_util::future::join_all;
 
 use super::connection::Engine;
@@ -200,7 +200,7 @@ async fn remove_container(docker: &Docker, id: &str, labels_match: impl Fn(&Labe
 
 async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let what = format!("remove template image {id}");
-    let Some(found) = none_if_not_found(docker.inspect_image(id).await, &what)? else {
+    let Some(found) = none_if_not_found(docker.inspect_image(id, None::<InspectImageOptions>).await, &what)? else {
         return Ok(());
     };
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::models::ImageInspect;
-use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptionsBuilder};
+use bollard::query_parameters::{CreateImageOptionsBuilder, InspectImageOptions, RemoveImageOptionsBuilder};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
@@ -72,7 +72,10 @@ pub(super) async fn find_or_build_relay_image(
             .ok_or_else(|| runtime_error(OPERATION, "the engine returned no id"))
     };
 
-    if let Some(found) = none_if_not_found(engine.docker.inspect_image(&tagged).await, OPERATION)? {
+    if let Some(found) = none_if_not_found(
+        engine.docker.inspect_image(&tagged, None::<InspectImageOptions>).await,
+        OPERATION,
+    )? {
         return Ok(RelayProgram {
             image: id_of(found)?,
             entrypoint,
@@ -92,7 +95,13 @@ pub(super) async fn find_or_build_relay_image(
     let docker = engine.client_with_timeout(UPLOAD_TIMEOUT);
     let imported = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
     imported.try_collect::<Vec<_>>().await.failed(OPERATION)?;
-    let image = id_of(engine.docker.inspect_image(&tagged).await.failed(OPERATION)?)?;
+    let image = id_of(
+        engine
+            .docker
+            .inspect_image(&tagged, None::<InspectImageOptions>)
+            .await
+            .failed(OPERATION)?,
+    )?;
 
     // Images of other machines that share the engine must stay.
     remove_older_images(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;

@@ -1,6 +1,5 @@
 //! Determines whether this host and the engine's containers can reach each other, using a probe container if necessary.
 
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -261,9 +260,9 @@ async fn accept_container(
 }
 
 /// Connects to a port on 127.0.0.1 repeatedly. Records whether it has tried, and whether a connection succeeded.
-async fn connect_repeatedly(port: Option<u16>, attempted: &AtomicBool, answered: &AtomicBool) -> Infallible {
+async fn connect_repeatedly(port: Option<u16>, attempted: &AtomicBool, answered: &AtomicBool) -> ! {
     let Some(port) = port else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await
     };
     loop {
         let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;

@@ -2,7 +2,6 @@
 //! host only has to reach the engine, and no port is opened. If the container ends for any reason, a new one replaces
 //! it.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -133,7 +132,7 @@ struct Supervisor {
 
 impl Supervisor {
     /// Returns only if the first container can't be started.
-    async fn restart_container_forever(&mut self) -> Result<Infallible> {
+    async fn restart_container_forever(&mut self) -> Result<!> {
         // Build the image only once: after an upgrade this program's libraries may be gone.
         let mut program = program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
         loop {

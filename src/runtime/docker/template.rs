@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::ContainerConfig;
-use bollard::query_parameters::CommitContainerOptionsBuilder;
+use bollard::query_parameters::{CommitContainerOptionsBuilder, InspectImageOptions};
 use replab_pg::versions::parse_version;
 use tokio_util::sync::CancellationToken;
 
@@ -248,7 +248,7 @@ impl TemplateBuilder {
 async fn find_template_image(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
     let what = "look for the template";
     let tag = format!("replab/template:{hash}");
-    let Some(found) = none_if_not_found(docker.inspect_image(&tag).await, what)? else {
+    let Some(found) = none_if_not_found(docker.inspect_image(&tag, None::<InspectImageOptions>).await, what)? else {
         return Ok(None);
     };
 

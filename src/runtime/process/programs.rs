@@ -128,9 +128,7 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
         .arg("--version")
         .envs(library_path_env(dir))
         .output();
-    let text = output
-        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
-        .unwrap_or_default();
+    let text = output.map_or_default(|out| String::from_utf8_lossy(&out.stdout).into_owned());
     let (version, major) = parse_version(&text).ok_or("`postgres --version` printed no recognisable version")?;
     Ok(Programs {
         dir: dir.to_owned(),

@@ -174,9 +174,7 @@ fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
         .args(selection)
         .args(["-o", "pid=,ppid=,stat=,comm="])
         .output();
-    let text = output
-        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
-        .unwrap_or_default();
+    let text = output.map_or_default(|out| String::from_utf8_lossy(&out.stdout).into_owned());
     let read = |line: &str| {
         let mut fields = line.split_whitespace();
         let pid = fields.next()?.parse().ok()?;
@@ -356,7 +354,7 @@ pub(super) fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
             .unwrap_or_default(),
         listens: lines.get(5).is_some_and(|address| !address.is_empty()),
         shared_memory: memory.map(|[key, id]: [&str; 2]| (key.to_owned(), id.to_owned())),
-        status: lines.get(7).map(|line| line.trim().to_owned()).unwrap_or_default(),
+        status: lines.get(7).map_or_default(|line| line.trim().to_owned()),
     })
 }
 
@@ -390,9 +388,7 @@ pub(super) fn release_shared_memory(data_dir: &Path) {
 /// The output of `ipcs`; empty if it can't be run.
 fn run_ipcs(options: &[&str]) -> String {
     let output = Command::new("ipcs").args(options).env("LC_ALL", "C").output();
-    output
-        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
-        .unwrap_or_default()
+    output.map_or_default(|out| String::from_utf8_lossy(&out.stdout).into_owned())
 }
 
 /// Whether this process created the described segment, and none is attached.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 const EXAMPLES: &str = "\"2027-01-15 18:00 Europe/Berlin\" or \"2027-01-15 18:00+01:00\"";
 
@@ -34,7 +34,7 @@ const ABBREVIATED_ZONES: [&str; 10] = [
 /// A moment, and the time zone in which it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueDate {
-    moment: Zoned,
+    moment: ZonedDateTime,
     /// Whether its time and offset may have been meant as a range of times, like "10:00-12:00".
     may_be_range: bool,
 }
@@ -74,7 +74,7 @@ impl FromStr for DueDate {
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = split_moment_and_zone(text).and_then(|(local, zone)| {
             // When the clocks change, students get the benefit of the doubt.
-            zone.to_ambiguous_zoned(local)
+            zone.to_ambiguous_zoned_datetime(local)
                 .later()
                 .map_err(|_| "the year is out of range".to_owned())
         });
@@ -88,7 +88,7 @@ impl FromStr for DueDate {
 
 /// Whether the offset follows the time directly, and would be a later time of that day. Nobody writes a range with
 /// seconds or with the `T` of ISO 8601.
-fn may_be_range(text: &str, moment: &Zoned) -> bool {
+fn may_be_range(text: &str, moment: &ZonedDateTime) -> bool {
     let text = text.to_uppercase();
     let is_iso = text.matches(':').count() > 2 || text.split(' ').any(|word| word.contains(':') && word.contains('T'));
     let names_zone = text.contains("UTC") || text.contains("GMT") || moment.time_zone().to_fixed_offset().is_err();

@@ -424,22 +424,20 @@ impl StandbyColumns {
             standby.lag_us.map_or_else(|| "?".to_owned(), format_lag)
         };
 
-        let sync_or_position;
-        let behind;
-        if self.compares {
+        let (sync_or_position, behind) = if self.compares {
             let is_responding = model.node(&standby.name).is_some_and(Node::is_responding);
             let style = if is_responding { Style::new() } else { theme.dim };
             let received = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
-            sync_or_position = Span::styled(received, style);
-            behind = if standby.behind == Some(0) {
+            let behind = if standby.behind == Some(0) {
                 Span::styled("0 B", theme.good)
             } else {
                 Span::styled(format_behind(standby.behind), style)
             };
+            (Span::styled(received, style), behind)
         } else {
-            sync_or_position = sync_state_span(standby, theme);
-            behind = Span::styled(format_behind(standby.behind), value);
-        }
+            let behind = Span::styled(format_behind(standby.behind), value);
+            (sync_state_span(standby, theme), behind)
+        };
 
         let texts = [
             span!(style; "{glyph} {}", standby_row_label(standby, model)),

@@ -96,11 +96,7 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
     });
 
     // On a busy machine, `verify` ends long after it was asked for.
-    let read_at = model
-        .verification
-        .as_ref()
-        .map(|reading| reading.at)
-        .unwrap_or_default();
+    let read_at = model.verification.as_ref().map_or_default(|reading| reading.at);
     let (visible, shortfall) = rows::lay_out(buf, widgets::skip_top_rows(area, 1), ranked, (1, 0), theme);
     for (subscription, row) in visible {
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });

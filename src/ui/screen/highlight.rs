@@ -50,7 +50,7 @@ pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
 pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], screen: &ScreenLayout, theme: &Theme) {
     let style = theme.highlight;
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
-    let lesson = screen.pane(Panel::Lesson).map(|pane| pane.area).unwrap_or_default();
+    let lesson = screen.pane(Panel::Lesson).map_or_default(|pane| pane.area);
     for area in areas {
         let area = area.intersection(buf.area);
         // The servers' rows have no common frame that could be marked.

@@ -53,7 +53,7 @@ impl Thread {
         let (Job::Writer(sql) | Job::Scheduler(sql) | Job::Reader(sql)) = self.job;
         let sql = sql.replace("$t", &self.number.to_string());
         let mut client = connect(url).await;
-        for round in 1_u64.. {
+        for round in 1..=u64::MAX {
             if client
                 .batch_execute(&sql.replace("$n", &round.to_string()))
                 .await

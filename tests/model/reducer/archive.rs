@@ -508,8 +508,7 @@ fn check_knows_when_a_lesson_has_an_archive() {
         );
         replab_scenario::parse("test", &text)
             .err()
-            .map(|why| why.to_string())
-            .unwrap_or_default()
+            .map_or_default(|why| why.to_string())
     };
 
     let faults = [

@@ -208,14 +208,14 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
         (1, vec![Fault::Rival(name("p"))])
     );
 
-    assert!(
+    assert_eq!(
         lab.model
             .first_group()
             .fault_log
             .iter()
             .filter(|f| f.kind == "second-primary")
-            .count()
-            == 1
+            .count(),
+        1
     );
 }
 

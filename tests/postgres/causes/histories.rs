@@ -179,7 +179,7 @@ fn commands_of(diagnosis: &Diagnosis) -> [String; 2] {
         .other_repair
         .as_ref()
         .and_then(|other| other.lab_command.as_ref());
-    [diagnosis.lab_command.as_ref(), other].map(|command| command.map(ToString::to_string).unwrap_or_default())
+    [diagnosis.lab_command.as_ref(), other].map(|command| command.map_or_default(ToString::to_string))
 }
 
 async fn until_more_writes(harness: &mut Harness, node: &str, more: u32) {

@@ -1,5 +1,6 @@
 //! Images, engines that hang, and what containers may do.
 
+use bollard::query_parameters::InspectImageOptions;
 use replab_model::NodeName;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_runtime::docker::{self, ImageChoice};
@@ -17,7 +18,12 @@ async fn image_keeps_the_contract(major: u32) {
         return;
     };
 
-    let inspected = raw_engine().await.unwrap().inspect_image(&image.name).await.unwrap();
+    let inspected = raw_engine()
+        .await
+        .unwrap()
+        .inspect_image(&image.name, None::<InspectImageOptions>)
+        .await
+        .unwrap();
     let labels = inspected.config.unwrap().labels.unwrap_or_default();
     if !labels.keys().any(|label| label.starts_with("replab.")) {
         skip_even_on_ci("the official image stands in for the one that replab builds");

@@ -307,7 +307,7 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
         .await
         .unwrap()
         .unwrap();
-    assert!(servers.assert_identical("the refusal").await.schema == before);
+    assert_eq!(servers.assert_identical("the refusal").await.schema, before);
     servers.lab.close().await;
 }
 

@@ -143,8 +143,7 @@ fn is_metadata(name: &str) -> bool {
 
 fn extension_of(path: &Path) -> String {
     path.extension()
-        .map(|end| end.to_string_lossy().to_lowercase())
-        .unwrap_or_default()
+        .map_or_default(|end| end.to_string_lossy().to_lowercase())
 }
 
 impl FoundFile {

@@ -34,7 +34,7 @@ impl Comparison<'_> {
                 examples.push(OtherRowDifference {
                     table: diff.table.name.clone(),
                     columns: diff.table.column_names().into_iter().map(str::to_owned).collect(),
-                    key: on_either.map(|row| row.key.clone()).unwrap_or_default(),
+                    key: on_either.map_or_default(|row| row.key.clone()),
                     sides: [on_a, on_b].map(|row| row.map(|row| row.values)),
                 });
             }

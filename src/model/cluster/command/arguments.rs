@@ -49,7 +49,6 @@ macro_rules! arguments_by_word {
 }
 
 arguments_by_from_str!(
-    String,
     NodeName,
     LinkEnd,
     LinkSelector,
@@ -70,6 +69,12 @@ arguments_by_word!(
     PatroniSetting,
     ServiceAction
 );
+
+impl Argument for String {
+    fn parse_argument(text: &str) -> Result<Self, String> {
+        Ok(text.to_owned())
+    }
+}
 
 impl Argument for u32 {
     fn parse_argument(text: &str) -> Result<Self, String> {

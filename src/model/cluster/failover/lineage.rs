@@ -153,7 +153,7 @@ fn require_history_ends_at(history: &[HistoryEntry], timeline: u32) -> Result<()
 impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
     pub fn history_of(&self, node: &Node) -> Vec<HistoryEntry> {
-        let ancestry = node.history.map(|at| self.timeline_ancestry(at)).unwrap_or_default();
+        let ancestry = node.history.map_or_default(|at| self.timeline_ancestry(at));
         let entry_at = |index: usize| {
             let timeline = self.timelines.get(index)?;
             Some(HistoryEntry {
@@ -176,7 +176,7 @@ impl Group {
 
     /// The histories of a node and of the source that it is to follow.
     pub fn history_pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
-        let history = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
+        let history = |name: &NodeName| self.node(name).map_or_default(|n| self.history_of(n));
         let via_upstream = self
             .node(node)
             .and_then(|n| self.history_followed_from_upstream(n))

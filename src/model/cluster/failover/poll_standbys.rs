@@ -349,7 +349,7 @@ fn evaluate_poll(
     answers: &[PollAnswer],
 ) -> Result<(ElectionStep, Option<String>), String> {
     let is_automatic = op.origin == CommandOrigin::Lab;
-    let purpose = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
+    let purpose = model.handover_mut(id).map_or_default(|h| h.purpose);
 
     // Precedes the reason why the election fails or waits.
     let mut cost = String::new();

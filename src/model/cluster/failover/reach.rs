@@ -40,7 +40,7 @@ impl Group {
     /// The timelines of which a server is known to have more than this history has. It can't follow that history
     /// without losing that WAL.
     pub(crate) fn timelines_beyond<'a>(&'a self, node: &'a Node, history: usize) -> impl Iterator<Item = usize> + 'a {
-        let ancestry = node.history.map(|own| self.timeline_ancestry(own)).unwrap_or_default();
+        let ancestry = node.history.map_or_default(|own| self.timeline_ancestry(own));
         ancestry.into_iter().filter(move |timeline| {
             self.reach_of_node(node, *timeline) > Some(self.reach_of_history(history, *timeline))
         })

@@ -191,7 +191,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
 
-    let errors_logged = failed_at.map(|at| logged_worker_errors(node, at)).unwrap_or_default();
+    let errors_logged = failed_at.map_or_default(|at| logged_worker_errors(node, at));
     let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
     let attributed = errors_logged
         .iter()
@@ -253,7 +253,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         last_error,
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|error| error.transaction_end()),
-        repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
+        repointed_to: old.map_or_default(|old| old.repointed_to.clone()),
     })
 }
 

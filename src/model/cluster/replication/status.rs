@@ -226,7 +226,7 @@ impl Model<'_> {
         let has_unconfirmed_wal = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
         let standby = self.node_of_sender(upstream, row);
-        let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
+        let [down, back] = standby.map_or_default(|node| self.link_faults(upstream, node));
 
         // The time that a reply spends in transit, over a slow or a long link, isn't silence.
         let round_trip_us = standby.map_or(0, |node| {

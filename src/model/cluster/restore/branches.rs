@@ -26,9 +26,7 @@ fn has_backup(history: &[HistoryEntry], start: Segment, end: Lsn) -> bool {
 
 impl Group {
     pub(crate) fn primary_history(&self) -> Vec<HistoryEntry> {
-        self.primary_node()
-            .map(|node| self.history_of(node))
-            .unwrap_or_default()
+        self.primary_node().map_or_default(|node| self.history_of(node))
     }
 
     /// The names of the backups from which recovery can follow a history, each with its first segment; the newest last.

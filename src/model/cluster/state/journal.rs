@@ -44,7 +44,7 @@ impl ModelMut<'_> {
 
     /// Writes an entry about a command. It leaves out the group's name where the command concerns several groups.
     pub(crate) fn add_command_entry(&mut self, entry: JournalEntry) {
-        let facts = entry.kind.commands().first().map(Command::facts).unwrap_or_default();
+        let facts = entry.kind.commands().first().map_or_default(Command::facts);
         if facts.scope == CommandScope::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
             self.shared.add_entry(entry);
         } else {

@@ -108,7 +108,7 @@ pub(crate) fn on_sent(model: &mut ModelMut, id: WriteId) -> Vec<Effect> {
         server: server.name.clone(),
         history: server.history,
         sent_at: model.shared.now,
-        position: server.sample.as_ref().map(|sample| sample.wal).unwrap_or_default(),
+        position: server.sample.as_ref().map_or_default(|sample| sample.wal),
         is_position_sampled: false,
         answers: BTreeMap::new(),
         answers_changed_at: model.shared.now,

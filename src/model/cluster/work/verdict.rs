@@ -291,9 +291,7 @@ fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &Write
             tally.differing = count(&ids_difference(rows, present)) + count(&ids_difference(present, rows));
         }
 
-        let held = rows_if_from_this_lab(input, reading)
-            .map(|rows| ids_intersection(&lost, rows))
-            .unwrap_or_default();
+        let held = rows_if_from_this_lab(input, reading).map_or_default(|rows| ids_intersection(&lost, rows));
         if !held.is_empty() {
             result.held.insert(name.clone(), held);
         }

@@ -216,7 +216,7 @@ impl<'a> Model<'a> {
         let text = format!(
             "Its archive_command reported success for {}, but the lab's archive has no such file. PostgreSQL removes \
              WAL that it believes is archived: unless the command stores it elsewhere, that WAL is lost.",
-            segment.map(|segment| segment.to_string()).unwrap_or_default()
+            segment.map_or_default(|segment| segment.to_string())
         );
         explained(CauseName::SegmentNotStored, text).with_evidence(describe_archiver(node))
     }

@@ -41,10 +41,7 @@ impl ArchiveLanes {
             return Self::default();
         }
 
-        let history = model
-            .primary_node()
-            .map(|primary| model.history_of(primary))
-            .unwrap_or_default();
+        let history = model.primary_node().map_or_default(|primary| model.history_of(primary));
         let mut lanes = vec![backups_lane(model), history_lane(model, &history)];
         lanes.extend(foreign_lanes(model, &history));
         lanes.retain(|lane| !lane.spans.is_empty());

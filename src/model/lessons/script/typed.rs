@@ -106,8 +106,7 @@ impl Script {
             .iter()
             .take(self.hints)
             .next_back()
-            .map(|hint| ShellLine::all_in(hint))
-            .unwrap_or_default();
+            .map_or_default(|hint| ShellLine::all_in(hint));
 
         // Where the learner has to find the fault, the node of the solution would give it away.
         let is_shell_only = self.current_step().is_some_and(|goal| goal.shell_only);

@@ -75,9 +75,7 @@ fn query(program: &str, words: &[&str]) -> String {
         .args(NOTHING_INSTALLED)
         .args(["-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache="]);
     let output = command.args(words).stdin(Stdio::null()).output();
-    output
-        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
-        .unwrap_or_default()
+    output.map_or_default(|output| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn major_of_server_package(name: &str) -> Option<u32> {

@@ -201,7 +201,7 @@ impl KeyBinding {
             Some(SyncRule::Off) => return "sync off".into(),
             Some(SyncRule::First(k, _)) => return format!("FIRST {k}").into(),
             Some(SyncRule::Any(k, _)) => return format!("ANY {k}").into(),
-            None => command.map(|command| command.to_string()).unwrap_or_default(),
+            None => command.map_or_default(|command| command.to_string()),
         };
 
         let label = match command_text.split_once(' ').unwrap_or((&command_text, "")) {

@@ -130,7 +130,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             return continue_prompt_line(script, model, width_for_keys, theme);
         }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
-            let command = commands.get(*index).map(Command::as_typed).unwrap_or_default();
+            let command = commands.get(*index).map_or_default(Command::as_typed);
             format!("{command}  {}", age(since))
         }
         (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {

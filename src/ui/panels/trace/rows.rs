@@ -100,7 +100,7 @@ pub(super) fn ranked<'a>(
     }
 
     if trace.answer().is_none() && trace.outcome != TraceOutcome::Acknowledged {
-        let missing = trace.missing_replies().map(|(_, names)| names).unwrap_or_default();
+        let missing = trace.missing_replies().map_or_default(|(_, names)| names);
         for node in missing {
             if let Some(rank) = rank(node) {
                 rows.push((Importance::Essential(rank), Row::Missing(node)));
