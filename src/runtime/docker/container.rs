@@ -216,7 +216,13 @@ impl Container {
     /// the container's address away in the same step. Waits for that, at most for [`CLEANUP_TIMEOUT`].
     pub(super) async fn wait_for_cleanup_if_exited(&self) -> Result<()> {
         let polling = Polling::new(CLEANUP_TIMEOUT, STATE_POLL_INTERVAL);
-        while self.state().await?.status == Some(ContainerStateStatusEnum::EXITED)
+        let has_ended = |status| {
+            matches!(
+                status,
+                ContainerStateStatusEnum::EXITED | ContainerStateStatusEnum::STOPPED
+            )
+        };
+        while self.state().await?.status.is_some_and(has_ended)
             && self.address(None).await.is_ok()
             && polling.retry().await
         {}

@@ -33,19 +33,13 @@ fn parse_container_list(contents: &str) -> Option<Vec<ContainerSummary>> {
     containers.into_iter().map(parse_container).collect()
 }
 
-/// Parses one container, whatever its state is. Podman's `stopped` means ended and not cleaned up yet, so it counts as
-/// `exited`. Any other unknown state becomes None.
+/// Parses one container, whatever its state is. An unknown state becomes None.
 fn parse_container(mut container: Value) -> Option<ContainerSummary> {
     if let Ok(summary) = serde_json::from_value(container.clone()) {
         return Some(summary);
     }
 
-    let state = container.get_mut("State")?;
-    *state = if *state == "stopped" {
-        "exited".into()
-    } else {
-        Value::Null
-    };
+    *container.get_mut("State")? = Value::Null;
     serde_json::from_value(container).ok()
 }
 
@@ -65,7 +59,7 @@ mod tests {
         );
         let read = parse_container_list(listed).unwrap();
         let states: Vec<_> = read.iter().map(|container| container.state).collect();
-        assert_eq!(states, [Some(State::RUNNING), Some(State::EXITED), None]);
+        assert_eq!(states, [Some(State::RUNNING), Some(State::STOPPED), None]);
         assert_eq!(super::parse_container_list("{}"), None);
     }
 }

@@ -368,7 +368,10 @@ mod tests {
             state_of(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"),
             Some(NodeState::Frozen)
         );
-        let exited = state_of(ContainerSummaryStateEnum::EXITED, "Exited (137) 3 seconds ago");
-        assert_eq!(exited, Some(NodeState::Exited(Some(137))));
+        // Podman's `stopped` means that it has ended, and hasn't been cleaned up yet.
+        for ended in [ContainerSummaryStateEnum::EXITED, ContainerSummaryStateEnum::STOPPED] {
+            let state = state_of(ended, "Exited (137) 3 seconds ago");
+            assert_eq!(state, Some(NodeState::Exited(Some(137))));
+        }
     }
 }
