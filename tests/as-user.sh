@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lets root run a test program of this checkout as `nobody`, who has no groups and therefore no right to use Docker.
-# Usage: tests/as-user.sh TARGET/PROFILE/deps/PROGRAM [ARG...]
+# Usage: tests/as-user.sh TARGET/PROFILE/build/PACKAGE/HASH/out/PROGRAM [ARG...]
 #
 # The program's paths are compiled in. So it gets mounts of its own, in which that user can reach the checkout and owns
 # TARGET/tmp. The machine's permissions stay as they are.
@@ -11,7 +11,7 @@ fi
 program=$(realpath "$2")
 shift 2
 checkout=$(realpath "$(dirname "$0")/..")
-target=${program%/*/deps/*}
+target=${program%/*/build/*/*/out/*}
 as_user=(setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups)
 
 # Replaces a closed directory above DIR, such as /root, with one that has only the path to DIR.

@@ -265,10 +265,11 @@ impl Bench {
 
 /// The replab binary, built in the same target directory.
 pub fn program() -> Run<PathBuf> {
+    // This program is in PROFILE/build/PACKAGE/HASH/out.
     let benches = std::env::current_exe()?;
     let program = benches
         .ancestors()
-        .nth(2)
+        .nth(5)
         .map(|dir| dir.join("replab"))
         .filter(|program| program.is_file());
     program.ok_or_else(|| "build the program first: cargo build --release".into())
