@@ -25,6 +25,7 @@ use replab_runtime::{
 use states::{files_round_trip, states_are_reported};
 use tokio::sync::mpsc;
 
+use crate::support::env::raw_engine;
 use crate::support::images::engine_or_skip;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -51,13 +52,12 @@ fn template(mark: &str) -> TemplateSpec {
 }
 
 impl Lab {
-    fn new(engine: &Engine, image: &docker::Image, through: &Engine) -> Self {
+    async fn new(engine: &Engine, image: &docker::Image, through: &Engine) -> Self {
         let owner = owner::this_process_as_owner(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner.clone(), through.clone(), image.clone());
         let events = runtime.take_event_receiver().expect("taken once");
         assert!(runtime.take_event_receiver().is_none());
-        let socket = engine.socket().to_string_lossy().into_owned();
-        let bare = bollard::Docker::connect_with_unix(&socket, 30, bollard::API_DEFAULT_VERSION).expect("a socket");
+        let bare = raw_engine().await.expect("an engine");
         let template = template(&owner.lab);
         let engine = engine.clone();
         Self {
@@ -269,7 +269,7 @@ async fn a_lab_on_19() {
 }
 
 async fn full_lifecycle(engine: &Engine, image: &docker::Image) {
-    let mut lab = Lab::new(engine, image, engine);
+    let mut lab = Lab::new(engine, image, engine).await;
     template_is_created_once(&lab, engine, image).await;
     copies_start(&lab).await;
     containers_are_confined(&lab).await;

@@ -106,7 +106,7 @@ async fn template_builder_is_confined() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
     };
-    let lab = Lab::new(&engine, &image, &engine);
+    let lab = Lab::new(&engine, &image, &engine).await;
     let ((), (left, found)) = tokio::join!(lab.prepare(), lab.helper_from(&image.id));
     assert!(left.alive && left.owner.is_some(), "{left:?}");
     assert_confined(&found);
@@ -120,7 +120,7 @@ async fn version_probe_is_confined_and_cleanable() {
         return;
     };
 
-    let mut lab = Lab::new(&engine, &image, &engine);
+    let mut lab = Lab::new(&engine, &image, &engine).await;
     let (id, name) = lab.slow_image(&image.id).await;
     let choice = ImageChoice {
         explicit: Some(name),
@@ -152,7 +152,7 @@ async fn taken_port_is_replaced() {
         return;
     };
 
-    let mut lab = Lab::new(&engine, &image, &engine);
+    let mut lab = Lab::new(&engine, &image, &engine).await;
     lab.prepare().await;
     let nodes: Vec<NodeName> = ["p", "s1", "s2", "s3"].map(name).into();
     let made = nodes

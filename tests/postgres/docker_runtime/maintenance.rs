@@ -15,7 +15,7 @@ use crate::support::images::engine_or_skip;
 /// A lab with the running node p.
 async fn lab_with_p() -> Option<(Lab, NodeName)> {
     let (engine, image) = engine_or_skip(18).await?;
-    let mut lab = Lab::new(&engine, &image, &engine);
+    let mut lab = Lab::new(&engine, &image, &engine).await;
     lab.prepare().await;
     let p = name("p");
     lab.up(&p).await;
@@ -197,7 +197,7 @@ async fn input_survives_an_engine_that_drops_data_on_close() {
     let through = Engine::connect_to_socket(&proxy.socket())
         .await
         .expect("the engine behind the proxy");
-    let lab = Lab::new(&engine, &image, &through);
+    let lab = Lab::new(&engine, &image, &through).await;
     lab.prepare().await;
     let p = name("p");
     lab.up(&p).await;

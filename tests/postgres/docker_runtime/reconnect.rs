@@ -16,7 +16,7 @@ pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab
     let through = Engine::connect_to_socket(&proxy.socket())
         .await
         .expect("the engine behind the proxy");
-    let mut lab = Lab::new(engine, image, &through);
+    let mut lab = Lab::new(engine, image, &through).await;
     let p = name("p");
     lab.prepare().await;
     lab.up(&p).await;
