@@ -11,9 +11,11 @@ use crate::support::recordings::{encode, messages};
 use crate::support::skip::require;
 
 fn read_blob(id: &str) -> Option<Vec<u8>> {
-    let mut git = Command::new("git");
-    let output = git
-        .args(["-C", env!("CARGO_MANIFEST_DIR"), "cat-file", "blob", id])
+    const CHECKOUT: &str = env!("CARGO_MANIFEST_DIR");
+    // The runner may have changed to `nobody`, who doesn't own the checkout.
+    let output = Command::new("git")
+        .args(["-c", &format!("safe.directory={CHECKOUT}"), "-C", CHECKOUT])
+        .args(["cat-file", "blob", id])
         .output()
         .ok()?;
     output.status.success().then_some(output.stdout)
