@@ -10,6 +10,15 @@ use crate::support::outcomes::outcomes;
 use crate::support::recordings::{encode, messages};
 use crate::support::skip::require;
 
+/// No release had these files, and 0.4.0 couldn't read them to their end either.
+const DAMAGED: [&str; 3] = [
+    // They have no end marker.
+    "4238b0c864ab5551b7f940a2c84e73748166e3f5",
+    "a1f00183a4bf0c0184a175cd55da16ff681ace1f",
+    // One of its messages has changed since.
+    "c6c62b3d3a01e11b2a0e3353776d741928ad2a13",
+];
+
 fn read_blob(id: &str) -> Option<Vec<u8>> {
     const CHECKOUT: &str = env!("CARGO_MANIFEST_DIR");
     // The runner may have changed to `nobody`, who doesn't own the checkout.
@@ -33,7 +42,14 @@ fn every_recording_keeps_its_outcomes() {
             require(false, "the git history is missing, or the clone is shallow");
             return;
         };
-        assert_eq!(RecordingIndex::load(&file).unwrap().0.warning(), None, "{id}");
+        let (index, _) = RecordingIndex::load(&file).unwrap();
+        assert_eq!(index.drifted_at, None, "{id}");
+        assert_eq!(
+            index.damage.is_some(),
+            DAMAGED.contains(&id),
+            "{id}: {:?}",
+            index.damage
+        );
 
         let (today, lab) = outcomes(entries(&file));
         let hash: String = Sha256::digest(&today)[..8]
