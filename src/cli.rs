@@ -290,7 +290,7 @@ pub enum CliCommand {
 /// A subcommand of `replab image`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ImageCommand {
-    /// Build an image from Debian's packages, without a registry (--postgres 17, 18 or 19).
+    /// Build an image from Debian's packages, without a registry (--postgres 15, 17, 18 or 19).
     Build,
     /// List the local PostgreSQL images.
     List,

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds a PostgreSQL image from Debian's own packages, for machines that reach no image registry.
 #
-#   build.sh MAJOR TAG     MAJOR is 17, 18 or 19; TAG is the image's name, such as replab/postgres:17
+#   build.sh MAJOR TAG     MAJOR is 15, 17, 18 or 19; TAG is the image's name, such as replab/postgres:17
 #   build.sh --recipe      prints the recipe's hash, which the image carries as the label replab.recipe
 #
 # Needs root on a Debian-like system and a Docker engine; debootstrap is installed when missing.
@@ -36,11 +36,12 @@ recipe() { cat "$here/build.sh" "$here/docker-entrypoint.sh" | sha256sum | cut -
 # are in experimental, which is an overlay on sid, not a complete release.
 choose_suite() {
   case $major in
+    15) suite=bookworm ;;
     17) suite=trixie ;;
     18) suite=forky ;;
     19) suite=sid over=experimental ;;
-    *) die 3 "PostgreSQL $major is not available from Debian; available: 17 (Debian trixie), 18 (Debian forky) and 19 (Debian sid" \
-      'with experimental)' ;;
+    *) die 3 "PostgreSQL $major is not available from Debian; available: 15 (Debian bookworm), 17 (Debian trixie)," \
+      '18 (Debian forky) and 19 (Debian sid with experimental)' ;;
   esac
 }
 

@@ -22,7 +22,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 /// The versions that the lab's SQL and settings support. Tested are 17, 18 and 19 (a release candidate) in
-/// containers and, as processes, the version that the machine has (15 on Debian 12). No test runs 16.
+/// containers and, as processes, the version that the machine has (15 on Debian 12). Only one test runs 15 in
+/// containers, and none runs 16.
 pub const SUPPORTED: RangeInclusive<u32> = 15..=19;
 /// The versions that conda-forge and Homebrew are known to have.
 pub const FETCHABLE: RangeInclusive<u32> = 15..=18;
