@@ -13,7 +13,7 @@ use replab_model::lessons::script::HandIn;
 use replab_scenario::{StudentCopy, parse};
 
 use crate::common::long::LoopedRecording;
-use crate::common::{Bench, Goal, Run, ms, processes, program};
+use crate::common::{Bench, Goal, Run, cpu, ms, processes, program};
 use crate::hand_ins::encode_hand_in;
 
 const HAND_INS: usize = 300;
@@ -118,7 +118,7 @@ async fn grade_class(bench: &mut Bench, case: &Case, lesson_count: u64) -> Run<f
     let mut child = command.stdin(Stdio::null()).stdout(File::create(&output)?).spawn()?;
     let mut peak_kb: u64 = 0;
     while child.try_wait()?.is_none() {
-        peak_kb = peak_kb.max(peak_memory_kb(child.id()).unwrap_or(0));
+        peak_kb = peak_kb.max(cpu::peak_memory_kb(child.id()).unwrap_or(0));
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 
@@ -177,10 +177,4 @@ fn student_messages(case: &Case, dir: &Path) -> Run<Vec<(Stamp, Msg)>> {
         all.insert(position, (at, Msg::Play(key)));
     }
     Ok(all)
-}
-
-/// The most resident memory that a process has had; None when it is gone.
-fn peak_memory_kb(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
 }

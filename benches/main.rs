@@ -44,6 +44,7 @@ mod share;
 #[path = "../tests/support/skip.rs"]
 mod skip;
 mod testdb;
+mod transactions;
 mod watch;
 mod writer;
 
@@ -51,7 +52,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 19] = [
+const BENCHES: [(&str, Run); 20] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -69,6 +70,7 @@ const BENCHES: [(&str, Run); 19] = [
     ("seats", seats::run),
     ("share", share::run),
     ("testdb", testdb::run),
+    ("transactions", transactions::run),
     ("watch", watch::run),
     ("writer", writer::run),
 ];

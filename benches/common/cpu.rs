@@ -49,3 +49,15 @@ pub fn idle_and_all() -> (f64, f64) {
         ticks.iter().sum(),
     )
 }
+
+/// The most resident memory that a process has had; None when it is gone.
+pub fn peak_memory_kb(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
+}
+
+/// Sets this process's peak to its current resident memory, and returns that.
+pub fn reset_peak_memory_kb() -> std::io::Result<u64> {
+    fs::write("/proc/self/clear_refs", "5")?;
+    Ok(peak_memory_kb(std::process::id()).unwrap_or_default())
+}

@@ -424,6 +424,10 @@ impl LabSession {
             Effect::Watch(watch) => {
                 self.watch = watch.map(|(id, query)| replab_drive::spawn_watch(&self.context, id, query));
             }
+            Effect::CountTransactions(request) => {
+                let context = Arc::clone(&self.context);
+                tokio::spawn(replab_drive::count_transactions_in_background(context, request));
+            }
             Effect::Query(run, query) => {
                 let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::answer_goal_query(context, run, query));

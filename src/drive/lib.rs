@@ -42,6 +42,7 @@ mod shell;
 mod stream_errors;
 mod subscriptions;
 mod trace;
+mod wal_count;
 mod watch;
 mod workload;
 
@@ -63,6 +64,7 @@ pub use repair_check::{run_experiment, save_baseline};
 pub use shell::activity::ShellActivity;
 pub use shell::{open_shell, shell_banner};
 use subscriptions::ddl::Ddl;
+pub use wal_count::count_transactions_in_background;
 pub use watch::spawn_watch;
 pub use workload::DRAIN_TIMEOUT;
 
@@ -150,6 +152,7 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             method,
             histories,
             clients,
+            wal,
         } => {
             let request = Rejoin {
                 node,
@@ -157,6 +160,7 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
                 method: *method,
                 histories,
                 clients,
+                wal,
             };
             rejoin::rejoin(op, request).await
         }
@@ -227,17 +231,21 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
 
         Action::BringUp(topology) => lab::bring_up_cluster(op, topology).await,
         Action::Reset(topology) => lab::reset_cluster(op, topology).await,
-        Action::Verify(nodes) => lab::read_rows_for_verification(op, nodes).await,
+        Action::Verify(nodes, wal) => {
+            let (rows, ()) = tokio::join!(lab::read_rows_for_verification(op, nodes), wal_count::run(op, wal));
+            rows
+        }
         Action::Sql {
             sql,
             opens,
             reports_session_end,
             rights,
+            is_watched,
         } => {
             if !reports_session_end {
                 lab::consoles::forget_session_end(&op.lab, sql);
             }
-            lab::consoles::run_console_sql(op, sql, *opens, *rights).await
+            lab::consoles::run_console_sql(op, sql, *opens, *rights, *is_watched).await
         }
     }
 }

@@ -12,7 +12,7 @@
 //! - A `Finding` combines a symptom and its cause with a *subject*: a node, or a part of it such as a slot.
 //! - A `Diagnosis` is a finding that `explanation` has put into words, with the evidence and the next step.
 //! - *Advice* is the lab command for that step. `advice` chooses and validates it, for both `why` and the key line.
-//!   If a server has writes that the primary lacks, `kept_history` first decides which of the two to keep.
+//!   If a server has writes that the primary lacks, `repairs` first decides which of the two to keep.
 //!
 //! # The life of a finding
 //!
@@ -46,13 +46,12 @@ pub mod findings;
 mod health;
 pub mod incident;
 pub(crate) mod journal;
-mod kept_history;
 mod known_fixes;
 pub(crate) mod old_errors;
-mod own_writes;
 mod patroni;
 mod patroni_advice;
 mod refused_backup;
+pub mod repairs;
 mod repointing;
 pub mod situation;
 pub mod status;

@@ -279,6 +279,10 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             member::report_stranded_rows(model, id, &only);
             Vec::new()
         }
+        Msg::Reached(id, Milestone::Executed(execution)) => {
+            model.shared.record_execution(id, execution);
+            Vec::new()
+        }
         Msg::Reached(_, Milestone::Measured(table)) => {
             comparison::replace_table(&mut model.shared.comparisons, table);
             Vec::new()

@@ -4,6 +4,7 @@ pub mod addresses;
 pub mod idle;
 pub mod inspect;
 pub mod probe;
+pub mod wal;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

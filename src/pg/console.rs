@@ -4,11 +4,12 @@
 //! what runs too long. It doesn't fire while a plain commit waits (docs/reference/facts.md, first table): then the answer says
 //! that the time is over and that the statement may still commit.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
 use replab_model::cluster::nodes::sql_result::SessionState;
+use replab_model::cluster::nodes::statements::{CONSOLE_APPLICATION, Execution};
 use replab_model::escape_control_chars;
 
 use super::classify::{Frame, parse_error_fields};
@@ -20,6 +21,10 @@ use super::wire::{Login, Wire, WireError, row_values};
 /// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that
 /// proves a rollback.
 const CANCEL_GRACE: Duration = Duration::from_secs(1);
+
+const MESSAGE_LEVEL: &str = "client_min_messages";
+/// A procedure may commit any number of transactions, and only the first ones are kept.
+const MAX_XIDS: usize = 1_000;
 
 /// How much of an answer is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +101,19 @@ const TERMINATE: &[u8] = b"X\0\0\0\x04";
 #[derive(Debug)]
 pub struct Console {
     wire: Wire,
+    /// Whether the server sends its debug messages only because [`Control::open_traced_console`] has asked for them.
+    hides_debug_messages: bool,
+    execution: Execution,
+}
+
+impl From<Wire> for Console {
+    fn from(wire: Wire) -> Self {
+        Self {
+            wire,
+            hides_debug_messages: false,
+            execution: Execution::default(),
+        }
+    }
 }
 
 /// The rights of a session.
@@ -121,9 +139,8 @@ impl Control {
             Ok(console) => {
                 let mut console = console?;
                 let response = console.run(text, limits).await?;
-                // Without Terminate, the server would log each session that ends in a transaction.
                 if !response.unfinished {
-                    let _ = console.wire.send(TERMINATE).await;
+                    console.close().await;
                 }
                 Ok(response)
             }
@@ -140,9 +157,22 @@ impl Control {
         rights: Privileges<'_>,
         statement_timeout: Duration,
     ) -> Result<Console, ControlError> {
-        let wire = self.log_in(rights, &statement_timeout.as_millis().to_string()).await;
+        self.log_in(rights, statement_timeout, Vec::new()).await
+    }
+
+    /// The same, for a session whose [`Console::execution`] has the ids of the transactions that it commits.
+    ///
+    /// No function returns such an id after the commit, and a query for it would change the user's transaction. But the
+    /// server names it in a debug message just before each commit, and so before any wait for a standby.
+    pub async fn open_traced_console(
+        &self,
+        rights: Privileges<'_>,
+        statement_timeout: Duration,
+    ) -> Result<Console, ControlError> {
+        let settings = vec![(MESSAGE_LEVEL, "debug5")];
         Ok(Console {
-            wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))?,
+            hides_debug_messages: true,
+            ..self.log_in(rights, statement_timeout, settings).await?
         })
     }
 
@@ -160,14 +190,26 @@ impl Control {
             application: "replab test",
             settings: &[("search_path", "pg_catalog, pg_temp")],
         };
-        Ok(Console {
-            wire: Wire::connect(&login).await?,
-        })
+        Ok(Wire::connect(&login).await?.into())
+    }
+
+    async fn log_in(
+        &self,
+        rights: Privileges<'_>,
+        statement_timeout: Duration,
+        mut settings: Vec<(&str, &str)>,
+    ) -> Result<Console, ControlError> {
+        let timeout = statement_timeout.as_millis().to_string();
+        settings.push(("datestyle", "iso"));
+        let settings = [&settings[..], &[("statement_timeout", &timeout)]].concat();
+        let wire = self.try_logins(rights, settings).await;
+        Ok(wire
+            .map_err(|error| ControlError::from(error).while_connecting(self.address()))?
+            .into())
     }
 
     /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
-    async fn log_in(&self, rights: Privileges<'_>, timeout: &str) -> Result<Wire, WireError> {
-        let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
+    async fn try_logins(&self, rights: Privileges<'_>, mut settings: Vec<(&str, &str)>) -> Result<Wire, WireError> {
         let (user, application, passwords, databases) = match rights {
             Privileges::Owner => {
                 // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
@@ -177,7 +219,7 @@ impl Control {
                 } else {
                     vec![sql::DATABASE, sql::MAINTENANCE_DATABASE]
                 };
-                (sql::CONTROL_ROLE, "replab prompt", self.passwords(), databases)
+                (sql::CONTROL_ROLE, CONSOLE_APPLICATION, self.passwords(), databases)
             }
             Privileges::Lesson(password) => (
                 sql::LESSON_ROLE,
@@ -189,7 +231,7 @@ impl Control {
                 settings.push(("search_path", sql::learner::SEARCH_PATH));
                 (
                     sql::LESSON_ROLE,
-                    "replab prompt",
+                    CONSOLE_APPLICATION,
                     vec![password.clone()],
                     vec![sql::DATABASE],
                 )
@@ -224,7 +266,13 @@ impl Console {
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
     pub async fn run(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
         let mut answer = QueryResponse::default();
-        match tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text, limits, &mut answer)).await {
+        self.hides_debug_messages &= !mentions_message_level(text);
+        self.execution = Execution::default();
+        let started = Instant::now();
+        let result = tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text, limits, &mut answer)).await;
+        self.execution.duration_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+
+        match result {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(error)) if answer.messages.is_empty() => Err(error),
             // The server ended the session after sending messages: they are the response.
@@ -238,6 +286,16 @@ impl Console {
                 ..answer
             }),
         }
+    }
+
+    /// What was seen of the last text, even if it got no answer.
+    pub fn execution(&self) -> &Execution {
+        &self.execution
+    }
+
+    /// Without this message, the server would log each session that ends in a transaction.
+    pub async fn close(mut self) {
+        let _ = self.wire.send(TERMINATE).await;
     }
 
     /// Waits, while nothing runs, for the session to end. Returns the server's last message, else how the connection
@@ -269,6 +327,14 @@ impl Console {
                     frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(malformed)?;
                     self.wire.send(&refusal).await?;
                 }
+                b'N' => {
+                    let notice = parse_error_fields(frame.body);
+                    let xids = &mut self.execution.xids;
+                    xids.extend(committed_xid(&notice).filter(|_| xids.len() < MAX_XIDS));
+                    if !self.hides_debug_messages || !matches!(notice.severity.as_str(), "DEBUG" | "LOG") {
+                        answer.messages.push(ServerMessage::Notice(notice));
+                    }
+                }
                 _ => add_message(frame, limits, answer),
             }
         }
@@ -283,6 +349,21 @@ impl From<WireError> for ControlError {
             other @ WireError::Protocol(_) => Self::Malformed(other.to_string()),
         }
     }
+}
+
+/// Whether this SQL may show or set the level of messages, which a traced console has changed.
+pub fn mentions_message_level(text: &str) -> bool {
+    text.to_ascii_lowercase().contains(MESSAGE_LEVEL)
+}
+
+/// The id in a message such as `CommitTransaction(1) name: unnamed; ... xid/subid/cid: 735/1/0`. A transaction that
+/// has written nothing has the id 0.
+fn committed_xid(notice: &ServerError) -> Option<u32> {
+    if notice.routine != "ShowTransactionStateRec" || !notice.message.starts_with("CommitTransaction(") {
+        return None;
+    }
+    let (_, ids) = notice.message.rsplit_once("xid/subid/cid: ")?;
+    ids.split('/').next()?.parse().ok().filter(|xid| *xid != 0)
 }
 
 fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse) {
@@ -302,9 +383,6 @@ fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse
         b'C' => answer
             .messages
             .push(ServerMessage::Tag(truncated_safe_text(frame.body, limits.value))),
-        b'N' => answer
-            .messages
-            .push(ServerMessage::Notice(parse_error_fields(frame.body))),
         b'E' => answer
             .messages
             .push(ServerMessage::Error(parse_error_fields(frame.body))),

@@ -17,6 +17,7 @@ pub mod fingerprints;
 pub mod hold;
 pub mod inspection;
 pub mod learner;
+pub(crate) mod relations;
 pub mod repair_check;
 pub mod restore;
 pub mod rows;

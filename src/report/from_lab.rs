@@ -13,7 +13,7 @@ use crate::archive::{ArchiveReport, backup_report, restore_report};
 use crate::learner::LearnerReport;
 use crate::{
     ExpectationTotals, FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport,
-    TimelineReport, VERSION, WriteTotals,
+    TimelineReport, TransactionsReport, VERSION, WriteTotals,
 };
 
 /// Verdicts, the best one first.
@@ -50,6 +50,11 @@ impl Report {
             runtime: model.shared.runtime.clone(),
             acked_ids: ledger::ids_union(&model.ledger.acked, &model.ledger.warned),
             unknown_ids: model.ledger.unknown.clone(),
+            lost_transactions: model.disclosed_lost_transactions().map(|count| TransactionsReport {
+                count: count.transactions,
+                exact: count.is_exact,
+                tables: count.tables,
+            }),
             faults: model.fault_log.iter().map(fault_report).collect(),
             status: nodes_with_findings(model),
             timelines: model
@@ -141,6 +146,7 @@ impl Report {
                 .collect(),
             losses: losses.collect::<Vec<_>>().join("; "),
             writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
+            lost_transactions: sum_transactions(&groups),
             outdated: groups
                 .iter()
                 .find_map(|r| Some(prefix_with_group(r, r.outdated.as_ref()?))),
@@ -193,6 +199,21 @@ fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
         lost: a.lost + b.lost,
         stranded: a.stranded + b.stranded,
     }
+}
+
+/// None if no group has a count.
+fn sum_transactions(groups: &[Report]) -> Option<TransactionsReport> {
+    let counts = groups.iter().filter_map(|group| group.lost_transactions.clone());
+    let mut sum = counts.reduce(|mut sum, other| {
+        sum.count += other.count;
+        sum.exact &= other.exact;
+        for table in other.tables {
+            table.add_to(&mut sum.tables);
+        }
+        sum
+    })?;
+    sum.exact &= groups.iter().all(|group| group.lost_transactions.is_some());
+    Some(sum)
 }
 
 fn step_reports(script: &Script) -> Vec<StepReport> {

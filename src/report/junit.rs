@@ -91,8 +91,13 @@ pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, proper
     page
 }
 
-fn suite_properties(report: &Report) -> [(&'static str, String); 10] {
+fn suite_properties(report: &Report) -> [(&'static str, String); 11] {
     let w = &report.writes;
+    let lost_transactions = match &report.lost_transactions {
+        Some(lost) if lost.exact => lost.count.to_string(),
+        Some(lost) if lost.count > 0 => format!("at least {}", lost.count),
+        _ => "unknown".to_owned(),
+    };
     [
         ("replab", report.replab.clone()),
         ("postgres", report.postgres.clone()),
@@ -104,6 +109,7 @@ fn suite_properties(report: &Report) -> [(&'static str, String); 10] {
         ("writes.unknown", w.unknown.to_string()),
         ("writes.lost", w.lost.to_string()),
         ("writes.stranded", w.stranded.to_string()),
+        ("lost_transactions", lost_transactions),
     ]
 }
 

@@ -18,6 +18,7 @@ mod timeline;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
 use replab_model::cluster::failover::handover::PhaseTimes;
+use replab_model::cluster::failover::transactions::TableChanges;
 use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::work::comparison::ComparisonTable;
 use replab_model::cluster::work::ledger::WriteIds;
@@ -68,6 +69,9 @@ pub struct Report {
     /// The losses at the last reading, in words.
     #[serde(default)]
     pub losses: String,
+    /// The other committed transactions that the primary lacks; none if they weren't counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_transactions: Option<TransactionsReport>,
     /// The rows that one primary had at the last reading, and that will never reach another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undelivered: Vec<UndeliveredRows>,
@@ -121,6 +125,15 @@ pub struct Report {
     pub groups: Vec<Self>,
     /// Why the lab did not start or the run was aborted, if so.
     pub error: Option<String>,
+}
+
+/// Committed transactions that aren't the lab's own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionsReport {
+    pub count: u64,
+    /// False if some of the WAL couldn't be read, so that there may be more.
+    pub exact: bool,
+    pub tables: Vec<TableChanges>,
 }
 
 /// A fault while it lasted, in milliseconds since the lab was opened.

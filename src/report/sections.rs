@@ -2,12 +2,14 @@
 
 use std::iter::{once, repeat_n};
 
+use replab_model::cluster::failover::transactions::TableChanges;
 use replab_model::cluster::journal::{JournalEntry, Tone};
 use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonTable};
 use replab_model::cluster::work::ledger;
 use replab_model::cluster::work::readers::ReadStats;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Lab, LogEntry, Model, NodeName, Stamp};
 
 use crate::chaos::{ChaosReport, RoundReport};
@@ -142,6 +144,7 @@ fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
 
     for (group_report, model) in report.group_reports().iter().zip(lab.iter()) {
         sections.push(writes_section(group_report, model));
+        sections.push(transactions_section(group_report, model));
     }
     sections.extend(lab.iter().map(reads_section));
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
@@ -410,6 +413,33 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
         &title_with_group_name("Writes", model),
         &["", "Writes"],
         all.into_iter().map(row),
+    )
+}
+
+/// The rows of the other committed transactions that the primary lacks.
+fn transactions_section(report: &Report, model: Model) -> ReportSection {
+    let lost = report.lost_transactions.as_ref();
+    let prefix = if lost.is_some_and(|lost| !lost.exact) {
+        "At least "
+    } else {
+        ""
+    };
+    let count = count_with_noun(lost.map_or(0, |lost| lost.count), "lost transaction");
+    let row = |table: &TableChanges| {
+        let name = |name: &Option<String>| name.clone().unwrap_or_else(|| "unknown".to_owned());
+        let cells = [
+            name(&table.database),
+            name(&table.table),
+            table.rows.inserted.to_string(),
+            table.rows.updated.to_string(),
+            table.rows.deleted.to_string(),
+        ];
+        ReportRow::new(Tone::Bad, cells)
+    };
+    section(
+        &title_with_group_name(&format!("{prefix}{count}"), model),
+        &["Database", "Table", "Inserted", "Updated", "Deleted"],
+        lost.iter().flat_map(|lost| &lost.tables).map(row),
     )
 }
 

@@ -32,10 +32,11 @@ impl View {
             if self.is_stray_enter(lab, key) {
                 return None;
             }
-            let takes_text = self
-                .windows
-                .last_mut()
-                .is_some_and(|window| window.input_line().is_some());
+            let takes_text = self.has_sql_keys()
+                || self
+                    .windows
+                    .last_mut()
+                    .is_some_and(|window| window.input_line().is_some());
             if !takes_text && let Some(hint) = key.layout_hint() {
                 self.show_toast(Tone::Warn, hint);
                 return None;
@@ -110,7 +111,7 @@ impl View {
 
     /// Handles an input without regard to whether the past is shown.
     fn apply_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
-        if self.handle_wheel_near_shell(lab, &input) {
+        if self.handle_wheel_near_console(lab, &input) {
             return None;
         }
 
@@ -125,6 +126,7 @@ impl View {
             KeyInput::Wheel { is_up, .. } => {
                 return self.handle_key_press(lab, if is_up { Key::Up } else { Key::Down });
             }
+            KeyInput::Paste(text) | KeyInput::Burst(text) if self.has_sql_keys() => self.paste_sql(&text),
             KeyInput::Paste(text) | KeyInput::Burst(text) => {
                 self.toast = None;
                 // Lessons and the manual show a command with its prompt.
@@ -198,6 +200,10 @@ impl View {
                     intent
                 }
             };
+        }
+
+        if self.has_sql_keys() && !self.is_key_for_lesson(model, key) {
+            return self.handle_sql_key(lab, key);
         }
 
         let key = self.translate_page_key(lab, key);

@@ -10,7 +10,7 @@ use replab_model::lessons::script::HighlightTarget;
 use replab_model::{Lab, LabStage, Model};
 
 use crate::panels::{
-    commits, comparison, graphs, journal, lesson, patroni, reads, replication, rule_text, shell, slots, timeline,
+    commits, comparison, console, graphs, journal, lesson, patroni, reads, replication, rule_text, slots, timeline,
     topology, trace, transcript, watch, writes,
 };
 use crate::screen::layout::{self, MIN_SIZE};
@@ -154,15 +154,18 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
         }
     } else {
         startup::render(buf, screen.body, model, view);
+        if let Some(pane) = screen.pane(Panel::Console) {
+            console::render(buf, pane.area, lab, view);
+        }
     }
 
     if let Some(past) = &view.past {
-        past::draw_key_hints(buf, screen.hints, past, &view.theme);
         past::draw_time_bar(buf, screen.timeline, past, &view.theme);
-    } else if let Some(shell) = view.focused_shell() {
-        shell::draw_key_hints(buf, screen.hints, shell, model, view);
-    } else {
-        hints::render(buf, screen.hints, model, view);
+    }
+    match &view.past {
+        _ if view.is_typing() => console::draw_key_hints(buf, screen.hints, model, view),
+        Some(past) => past::draw_key_hints(buf, screen.hints, past, &view.theme),
+        None => hints::render(buf, screen.hints, model, view),
     }
 
     if let Some(agenda) = &view.agenda
@@ -173,26 +176,13 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
 
     for window in &view.windows {
         let model = lab.group_at(window.group(lab).unwrap_or(view.group));
-        match screen.area_above_instructions(model) {
-            Some(area) if window.stays_above_lesson() => draw_within(buf, area, |part| window.draw(part, model, view)),
-            _ => window.draw(buf, model, view),
-        }
+        window.draw(buf, model, view);
     }
 
     if let Some(status) = &status {
         status.draw_whole_answer(buf, &screen, view, &marked);
     }
     Omissions { cuts, unplaced }
-}
-
-/// Calls `draw` with a buffer of only this area, so that a window treats the area as the whole screen.
-fn draw_within(buf: &mut Buffer, area: Rect, draw: impl FnOnce(&mut Buffer)) {
-    let mut part = Buffer::empty(area);
-    for at in area.positions() {
-        part[at] = buf[at].clone();
-    }
-    draw(&mut part);
-    buf.merge(&part);
 }
 
 fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfall {
@@ -219,7 +209,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfal
         Panel::Transcript => return transcript::render(buf, area, model, view),
         // These scale or scroll to any size.
         Panel::Cluster => topology::render(buf, area, lab, view),
-        Panel::Shell => shell::render(buf, area, model, view),
+        Panel::Console => console::render(buf, area, lab, view),
         Panel::Lag => graphs::draw_lag(buf, area, model, view),
         Panel::Latency => graphs::draw_latency(buf, area, model, view),
         Panel::Throughput => graphs::draw_throughput(buf, area, model, view),

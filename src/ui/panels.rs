@@ -19,6 +19,7 @@
 
 pub(crate) mod commits;
 pub(crate) mod comparison;
+pub mod console;
 pub(crate) mod detection;
 pub(crate) mod graphs;
 pub(crate) mod journal;

@@ -17,12 +17,12 @@ use crate::class::{ClassStatus, Schedule};
 use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
+use crate::panels::console::sql::SqlConsole;
 use crate::panels::shell::ShellPane;
 use crate::saved_progress::SavedProgress;
 use crate::suggestions::Suggestions;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::windows::input_line::InputLine;
-use crate::windows::sql::SqlWindow;
 
 mod sandbox;
 mod steady_estimate;
@@ -71,8 +71,8 @@ pub enum Panel {
     /// The shell commands that a lesson has typed.
     Transcript,
     Lesson,
-    /// A node's shell. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
-    Shell,
+    /// The `:` prompt, the SQL console or a shell. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
+    Console,
 }
 
 impl Panel {
@@ -194,7 +194,7 @@ impl Panel {
             Self::Journal => "Journal",
             Self::Transcript => "The lab typed",
             Self::Lesson => "Lesson",
-            Self::Shell => "Shell",
+            Self::Console => "Console",
         }
     }
 }
@@ -227,11 +227,6 @@ pub trait Window: Any + Debug + Send {
     /// Returns the line that takes pasted text, if there is one.
     fn input_line(&mut self) -> Option<&mut InputLine> {
         None
-    }
-
-    /// Whether it leaves the lesson's panel visible while that tells the learner what to type.
-    fn stays_above_lesson(&self) -> bool {
-        false
     }
 
     /// Whether Esc currently does something other than close the window.
@@ -337,10 +332,13 @@ pub struct View {
     pub shown_text_step: Option<usize>,
     /// Windows, the topmost last.
     pub windows: Vec<Box<dyn Window>>,
-    /// The statements that were run in the SQL window, the newest last, each once.
+    /// The statements that were run in the SQL console, the newest last, each once.
     pub statements: Vec<String>,
     /// The lines that were entered at the prompt, the newest last, each once.
     pub commands: Vec<String>,
+    pub sql: SqlConsole,
+    /// Whether the console has the focus, but wasn't on the screen in the last frame.
+    pub is_console_displaced: bool,
     /// The shells that are open.
     pub shell: ShellPane,
     /// The answer to the last key.
@@ -439,6 +437,7 @@ impl View {
         match self.windows.last() {
             Some(window) => Some(window.name()),
             None if self.past.is_some() => Some("the past"),
+            None if self.has_sql_keys() => Some("the SQL console"),
             None => None,
         }
     }
@@ -452,7 +451,7 @@ impl View {
         self.is_trace_dismissed = other.is_trace_dismissed;
 
         let is_chosen =
-            !matches!(other.focus, Panel::Lesson | Panel::Shell) && (other.zoom || other.focus != Panel::Cluster);
+            !matches!(other.focus, Panel::Lesson | Panel::Console) && (other.zoom || other.focus != Panel::Cluster);
         if is_chosen {
             self.focus = other.focus;
             self.zoom = other.zoom;
@@ -521,9 +520,10 @@ impl View {
         self.follow_step(model);
         self.sync_shell_with_lesson(model, is_new_text);
         self.zoom_for_full_screen_program();
+        self.sync_console(lab);
     }
 
-    /// Notes a change of the lesson's step. After the learner's turn, an empty SQL window closes to show the next text.
+    /// Notes a change of the lesson's step.
     fn follow_step(&mut self, model: Model) {
         let step = model
             .shared
@@ -537,12 +537,7 @@ impl View {
 
         self.is_node_chosen = false;
         let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
-        let is_sql_window_empty = self
-            .top_window::<SqlWindow>()
-            .is_some_and(|window| window.input.text().is_empty());
-        if was_turn && is_sql_window_empty {
-            self.windows.pop();
-        }
+        self.follow_step_with_sql_console(model, was_turn, step.is_some_and(|(_, is_turn)| is_turn));
     }
 
     /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.
@@ -574,7 +569,7 @@ impl View {
 
         self.recent.clear();
         let mut parts = marked.iter().filter_map(Panel::for_highlight);
-        let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Shell);
+        let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Console);
         if !has_own_pane && !parts.clone().any(|part| part == self.focus) {
             self.focus = match parts.next() {
                 Some(part) if self.zoom => part,

@@ -223,10 +223,10 @@ pub(super) fn key_hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 
 }
 
 /// A line of the first hints, as many as fit.
-pub(super) fn hint_line(hints: impl Iterator<Item = [Span<'static>; 2]>, available: usize) -> Line<'static> {
+pub(super) fn hint_line(hints: impl Iterator<Item: Into<Vec<Span<'static>>>>, available: usize) -> Line<'static> {
     let mut line = Line::from(Span::raw(" "));
     let mut used = 1;
-    for hint in hints {
+    for hint in hints.map(Into::into) {
         used += prose::width_of(&hint);
         if used > available {
             break;
@@ -354,6 +354,35 @@ pub(super) fn draw_window_frame(
     }
 
     inset_horizontally(inside_border(window), 1)
+}
+
+/// Draws a window that is no larger than its text. `lines` gets the width that the text may have.
+pub(super) fn draw_text_window<'a>(
+    buf: &mut Buffer,
+    (max_width, title, footer): (u16, &str, &str),
+    first_line: usize,
+    theme: &Theme,
+    lines: impl FnOnce(usize) -> Vec<Line<'a>>,
+) {
+    // The frame takes two rows, and with its margins four columns. The title and the footer have wider margins.
+    const MARGIN: usize = 4;
+    let largest = centred_area(buf.area, (max_width, buf.area.height.saturating_sub(4)));
+    let lines = lines(usize::from(largest.width).saturating_sub(MARGIN));
+    let frame_width = prose::width(title).max(prose::width(footer)) + 2;
+    let width = lines.iter().map(Line::width).fold(frame_width, usize::max) + MARGIN;
+
+    let size = (
+        width.min(largest.width.into()) as u16,
+        (lines.len() + 2).min(largest.height.into()) as u16,
+    );
+    let inner = draw_window_frame(buf, size, title, footer, theme);
+    draw_scrolled_text(buf, inner, lines, first_line);
+}
+
+/// Draws lines so that the last one is in the area's last row.
+pub(super) fn draw_at_bottom(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
+    let unused_rows = usize::from(area.height).saturating_sub(text.len());
+    lines(buf, skip_top_rows(area, unused_rows as u16), text);
 }
 
 pub(super) fn clear_area(buf: &mut Buffer, area: Rect, theme: &Theme) {

@@ -17,7 +17,6 @@ pub mod recipes;
 pub mod rule;
 pub mod share;
 pub mod shared_rows;
-pub mod sql;
 pub mod steps;
 pub mod verdict;
 pub mod why;

@@ -11,10 +11,11 @@ use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
+use replab_ui::input::keys::Key;
 use replab_ui::{Panel, View, render_and_report};
 
 use crate::read_along::{check_lessons, read_along};
-use crate::screens::{picture, text, view};
+use crate::screens::{picture, press, text, view};
 use crate::turn_keys::named_keys_do_the_turn;
 
 const SMALL: (u16, u16) = (80, 24);
@@ -103,7 +104,35 @@ fn check_screens(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
             ));
         }
     }
+    faults.extend(stops.iter().filter_map(|(at, lab)| {
+        let screen = screen_that_the_console_covers(lab)?;
+        Some(format!(
+            "{name}-{at:03}: the console covers the text or a server\n{screen}"
+        ))
+    }));
     faults
+}
+
+/// The smallest screen with the SQL console, if that hides a server or a part of the text. Only a recipe has pages.
+fn screen_that_the_console_covers(lab: &Lab) -> Option<String> {
+    let mut view = View { size: SMALL, ..view() };
+    view.sync_with_lesson(lab);
+    let draw = |view: &View| {
+        let (buffer, omissions) = render_and_report(lab, view);
+        let screen = text(&buffer);
+        let above_text = screen.lines().skip(2).take_while(|line| !line.contains("─ text "));
+        let words: BTreeSet<&str> = above_text.flat_map(str::split_whitespace).collect();
+        let nodes = lab.groups[view.group].node_names();
+        let servers = nodes.filter(|node| words.contains(node.as_str())).count();
+        let is_cut = omissions.cuts.iter().any(|(panel, _)| *panel == Panel::Lesson);
+        (servers, is_cut, screen)
+    };
+
+    let (servers_before, was_cut, _) = draw(&view);
+    press(&mut view, lab, Key::Char('i'));
+    let (servers, is_cut, screen) = draw(&view);
+    let is_recipe = lab.shared.script.as_ref()?.displayed_text_step()?.is_recipe();
+    (servers < servers_before || (is_cut && !was_cut && !is_recipe)).then_some(screen)
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn global_commands_run_in_each_group() {
     let read: Vec<&Vec<_>> = begun
         .iter()
         .filter_map(|e| {
-            if let Effect::Run(_, Action::Verify(nodes)) = e {
+            if let Effect::Run(_, Action::Verify(nodes, _)) = e {
                 Some(nodes)
             } else {
                 None

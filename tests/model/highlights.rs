@@ -136,6 +136,7 @@ fn screen_shows_the_highlighted_group() {
     let mut lab = crate::support::simulated::Lab {
         model: Lab::default(),
         at: 0,
+        own_rows: std::collections::BTreeMap::new(),
     };
     lab.msg(Msg::Open(Box::new(opening)));
     lab.finish_startup();

@@ -10,7 +10,7 @@ use crate::architecture::{code, rust_files};
 const LAYERS: [&str; 6] = ["vocabulary", "cluster", "diagnosis", "commands", "lessons", "update"];
 
 /// Each file that uses a higher layer, and that layer.
-const EXCEPTIONS: [(&str, &str); 7] = [
+const EXCEPTIONS: [(&str, &str); 8] = [
     // These structs own all state, including that of the higher layers.
     ("cluster/state/group.rs", "diagnosis"),
     ("cluster/state/shared.rs", "lessons"),
@@ -22,6 +22,8 @@ const EXCEPTIONS: [(&str, &str); 7] = [
     ("cluster/state/lesson.rs", "lessons"),
     // Only the timeline knows when each write was acknowledged.
     ("cluster/restore/copies.rs", "diagnosis"),
+    // Whatever suggests a rejoin asks the repairs what it would discard.
+    ("cluster/wording.rs", "diagnosis"),
     // Advice names a command only if the lab would accept it, and shows its equivalent for a shell.
     ("diagnosis/explanation.rs", "commands"),
 ];

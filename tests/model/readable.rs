@@ -126,7 +126,7 @@ fn blocked_action_is_not_requested() {
 #[test]
 fn a_failure_and_the_verdict_at_every_size() {
     let verdict = View {
-        windows: vec![Box::new(VerdictWindow)],
+        windows: vec![Box::new(VerdictWindow::default())],
         ..view()
     };
     for size in SIZES {

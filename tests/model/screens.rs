@@ -1,6 +1,7 @@
 //! Snapshots of every screen, panel and window at two sizes, and invariants that hold at any size.
 
 mod colours;
+mod console;
 mod keys;
 mod lesson_keys;
 mod menus;
@@ -34,7 +35,6 @@ use replab_ui::windows::input_line::InputLine;
 use replab_ui::windows::link::LinkWindow;
 use replab_ui::windows::logs::LogsWindow;
 use replab_ui::windows::rule::RuleWindow;
-use replab_ui::windows::sql::SqlWindow;
 use replab_ui::windows::steps::StepsWindow;
 use replab_ui::windows::writer::WriterWindow;
 
@@ -454,11 +454,6 @@ fn windows() -> Vec<Box<dyn Window>> {
         Box::new(FollowWindow {
             standby: name("s1"),
             choice: 7,
-        }),
-        Box::new(SqlWindow {
-            input: input.clone(),
-            scroll: 4,
-            ..SqlWindow::new(name("s1"))
         }),
         Box::new(LogsWindow {
             node: name("p"),

@@ -50,6 +50,7 @@ mod slots;
 mod split_brain;
 mod timeline;
 mod trace;
+mod transactions;
 mod transcript;
 mod walk;
 mod watch;

@@ -395,6 +395,47 @@ async fn after_group_failover(preparation: &str) -> Option<Walk> {
     Some(walk)
 }
 
+/// b's slot for group a only delivers each row once, to whichever primary of that group asks first.
+#[lab_test(extended, multi_thread, servers = DOCKER_LAB_SERVERS)]
+async fn former_primary_that_has_run_again_puts_the_subscriptions_in_doubt() {
+    let writer = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 1), writer).await else {
+        return;
+    };
+    let is_in_doubt = |lab: &Lab| {
+        let nodes = lab.status().nodes;
+        let mut findings = nodes.iter().flat_map(|node| node.problems.iter().chain(&node.warnings));
+        findings.any(|finding| finding.state == Symptom::RowsMayDiffer.word())
+    };
+
+    for command in [
+        "ddl CREATE TABLE public.mine (id int PRIMARY KEY)",
+        "shell a true",
+        "kill a",
+    ] {
+        harness.command(command).await;
+    }
+    harness.command("shell a1 pg_ctl promote").await;
+    harness.until_lab("doubt", |lab| is_in_doubt(lab).then_some(())).await;
+    harness.command("diff a b all").await;
+    harness
+        .until_lab("no doubt", |lab| (!is_in_doubt(lab)).then_some(()))
+        .await;
+
+    harness.command("shell a pg_ctl start").await;
+    harness.command("shell a1 pg_ctl stop").await;
+    harness.psql("b", "INSERT INTO mine SELECT generate_series(1, 6)").await;
+    harness.until_psql("a", "SELECT count(*) FROM mine", "6").await;
+    for command in ["stop a", "start a1", "rejoin a"] {
+        harness.command(command).await;
+    }
+    harness.until_lab("doubt", |lab| is_in_doubt(lab).then_some(())).await;
+    harness.close().await;
+}
+
 #[lab_test(short, multi_thread, servers = 4)]
 async fn rows_that_will_never_arrive_are_reported_until_the_copies_agree() {
     let Some(mut walk) = after_group_failover("verify").await else {

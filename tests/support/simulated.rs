@@ -4,8 +4,12 @@
 #![allow(dead_code, reason = "each test program uses another part")]
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::command::action::Action;
+use replab_model::cluster::failover::transactions::{RowChanges, TableChanges, TransactionCount};
+use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange, WalReading, WalRequest};
 use replab_model::cluster::journal::{EntryKind, Journal};
 use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab_model::cluster::nodes::sample::{
@@ -48,6 +52,9 @@ pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> OpOutput {
 pub struct Lab {
     pub model: replab_model::Lab,
     pub at: u64,
+    /// How many rows the user has inserted in the WAL beyond each node's fork; None if that WAL is unreadable. A node
+    /// that isn't listed only has a write of the lab's clients in each kilobyte.
+    pub own_rows: BTreeMap<NodeName, Option<u64>>,
 }
 
 impl Lab {
@@ -62,6 +69,7 @@ impl Lab {
         let mut lab = Self {
             model: replab_model::Lab::default(),
             at: 0,
+            own_rows: BTreeMap::new(),
         };
         let opening = LabConfig {
             lab: "lab".into(),
@@ -106,7 +114,46 @@ impl Lab {
             let line = format!("{:5} {}\n", format!("{:?}", entry.tone), entry.text);
             JOURNALS.with_borrow_mut(|text| text.push_str(&line));
         }
+
+        for effect in &effects {
+            match effect {
+                Effect::CountTransactions(request) => self.read_wal(request),
+                Effect::Run(_, Action::Verify(_, wal) | Action::Rejoin { wal, .. }) => {
+                    wal.requests.iter().for_each(|request| self.read_wal(request));
+                }
+                _ => {}
+            }
+        }
         effects
+    }
+
+    fn read_wal(&mut self, request: &WalRequest) {
+        let mut groups = self.model.groups.iter();
+        let node = groups.find_map(|group| group.node(&request.node)).unwrap();
+        let own_rows = self.own_rows.get(&node.name).copied().unwrap_or(Some(0));
+        let read = |range: &WalRange| {
+            let sampled = node.sample.as_ref().map_or(range.from, |sample| sample.wal);
+            let end = range.until.unwrap_or(sampled).max(range.from);
+            let count = TransactionCount {
+                client_writes: (end.0 - range.from.0).div_ceil(1_024),
+                ..inserts(own_rows.ok_or("the WAL is gone")?)
+            };
+            Ok(CountedWal { count, end })
+        };
+
+        let reading = WalReading {
+            ranges: request
+                .ranges
+                .iter()
+                .map(|range| (range.clone(), read(range)))
+                .collect(),
+            was_server_up: node.is_running(),
+            took_us: 0,
+        };
+        // The answer takes no time, so that it doesn't move the times in the snapshots.
+        self.at -= 1_000;
+        let observation = Observation::Node(request.node.clone(), NodeObservation::Wal(Box::new(reading)));
+        self.msg(Msg::Observed(observation));
     }
 
     pub fn wait_ms(&mut self, ms: u64) {
@@ -181,6 +228,23 @@ impl Lab {
 impl HasJournal for Lab {
     fn journal_entries(&self) -> &Journal {
         &self.model.shared.journal
+    }
+}
+
+/// One transaction that inserts so many rows into `mine`, or none for 0.
+pub fn inserts(rows: u64) -> TransactionCount {
+    let table = TableChanges {
+        database: Some("lab".into()),
+        table: Some("public.mine".into()),
+        rows: RowChanges {
+            inserted: rows,
+            ..RowChanges::default()
+        },
+    };
+    TransactionCount {
+        transactions: rows.min(1),
+        tables: (rows > 0).then_some(table).into_iter().collect(),
+        ..TransactionCount::zero()
     }
 }
 

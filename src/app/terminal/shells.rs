@@ -181,7 +181,7 @@ impl Shells {
                 self.send(&node, bytes);
             }
             ShellInput::LabKey(key) => return Some(Routed::ToLab(key)),
-            ShellInput::Leave => view.leave_shell(),
+            ShellInput::Leave => view.leave_console(),
             ShellInput::Zoom => {
                 view.zoom = !view.zoom;
                 view.shell.is_used_since_text = true;

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use replab_model::cluster::command::Sql;
 use replab_model::cluster::command::action::SqlRights;
-use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
+use replab_model::cluster::nodes::statements::Execution;
 use replab_model::{NodeName, lock_ignoring_poison};
-use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
+use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage, mentions_message_level};
 use replab_pg::control::ControlError;
 use replab_pg::sql::learner;
 use tokio::sync::{mpsc, oneshot};
@@ -37,11 +38,17 @@ pub(crate) struct Consoles {
 }
 
 /// A statement, and where its answer goes.
-type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
+type StatementRequest = (String, oneshot::Sender<(Result<QueryResponse>, Execution)>);
 
 /// Runs SQL on a new connection, or in the persistent session that it names. With `opens_session` that session doesn't
 /// exist yet, and is opened now.
-pub(crate) async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rights: SqlRights) -> ActionResult {
+pub(crate) async fn run_console_sql(
+    op: &Operation,
+    sql: &Sql,
+    opens_session: bool,
+    rights: SqlRights,
+    is_watched: bool,
+) -> ActionResult {
     let lab = &op.lab;
     let Sql { node, session, text } = sql;
     op.steps.record_sql(node, text);
@@ -54,15 +61,8 @@ pub(crate) async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bo
     };
 
     let mut result = match session {
-        None => {
-            let limits = QueryLimits::default();
-            let answer = lab
-                .control_connection(node)?
-                .run_sql_text(privileges, text, limits)
-                .await?;
-            require_outcome(answer, limits.time)?
-        }
-        Some(session) => run_sql_in_session(lab, sql, session, opens_session.then_some(privileges)).await?,
+        None => run_sql_once(op, sql, privileges, is_watched).await?,
+        Some(session) => run_sql_in_session(op, sql, session, opens_session.then_some(privileges)).await?,
     };
 
     lab.sample_node(node).await;
@@ -72,6 +72,40 @@ pub(crate) async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bo
         result.session_state = SessionState::Closed;
     }
     Ok(OpOutput::Sql(result))
+}
+
+/// Runs SQL on a connection of its own. `statement_timeout` doesn't end a blocked commit, so the lab decides how long to
+/// wait for that.
+async fn run_sql_once(op: &Operation, sql: &Sql, rights: Privileges<'_>, is_watched: bool) -> Result<SqlResult> {
+    let mut limits = QueryLimits::default();
+    let control = op.lab.control_connection(&sql.node)?;
+    let open = async {
+        if mentions_message_level(&sql.text) {
+            control.open_console(rights, limits.time).await
+        } else {
+            control.open_traced_console(rights, limits.time).await
+        }
+    };
+    let Ok(console) = timeout(limits.time, open).await else {
+        let limit = limits.time.as_secs();
+        return Err(Failure::Other(format!(
+            "timed out after {limit} s without an answer to the login, so the statement was not run"
+        )));
+    };
+
+    let mut console = console?;
+    if is_watched {
+        limits.time = SESSION_STATEMENT_TIMEOUT;
+    }
+    let answer = console.run(&sql.text, limits).await;
+    op.report_progress(Milestone::Executed(console.execution().clone()))
+        .await;
+
+    let answer = answer?;
+    if !answer.unfinished {
+        console.close().await;
+    }
+    require_outcome(answer, limits.time)
 }
 
 fn has_ended(lab: &Context, session: &NodeName) -> bool {
@@ -128,11 +162,12 @@ fn take_session_end(lab: &Context, sql: &Sql, session: &NodeName) -> Option<Resu
 
 /// Runs a statement in a persistent session. If `opening` is given, the session is opened now, with these privileges.
 async fn run_sql_in_session(
-    lab: &Arc<Context>,
+    op: &Operation,
     sql: &Sql,
     session: &NodeName,
     opening: Option<Privileges<'_>>,
 ) -> Result<SqlResult> {
+    let lab = &op.lab;
     if let Some(ended) = take_session_end(lab, sql, session) {
         return ended;
     }
@@ -149,7 +184,11 @@ async fn run_sql_in_session(
         };
         let (reply, answer) = oneshot::channel();
         drop(sender.send((sql.text.clone(), reply)).await);
-        answer.await.ok().transpose()
+        let Ok((answer, execution)) = answer.await else {
+            return Ok(None);
+        };
+        op.report_progress(Milestone::Executed(execution)).await;
+        answer.map(Some)
     };
 
     let answer = tokio::select! {
@@ -187,7 +226,7 @@ async fn open_session(
     let opened = timeout(
         QueryLimits::default().time,
         lab.control_connection(node)?
-            .open_console(rights, SESSION_STATEMENT_TIMEOUT),
+            .open_traced_console(rights, SESSION_STATEMENT_TIMEOUT),
     )
     .await;
     let console = opened.map_err(|_| Failure::Other(format!("{node} isn't accepting connections")))??;
@@ -247,7 +286,7 @@ async fn run_statements(
             .map_or(SessionState::Closed, |answer| answer.session_state);
 
         // The caller may have gone.
-        drop(reply.send(answer.map_err(Failure::from)));
+        drop(reply.send((answer.map_err(Failure::from), console.execution().clone())));
         if has_ended {
             return None;
         }

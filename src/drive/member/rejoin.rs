@@ -1,13 +1,14 @@
 //! Turns a former primary or a broken standby into a standby of the current primary, which is called the *source*.
 //!
-//! Rejoining discards whatever only this node has, so the lab first counts the writer's rows that will be lost.
+//! Rejoining discards whatever only this node has, so the lab first counts what will be lost.
 //! `model/commands/member/rejoin.rs` validates the command, chooses the source and describes the result.
 //!
 //! # Phases
 //!
 //! 1. **Stop.** If the node is running, the lab tries to read its rows first, because a broken standby may never start
 //!    again. Once the node has stopped, the source runs a checkpoint and creates a slot for it.
-//! 2. **Count** (`count`). The node starts as a standby that has no upstream, and accepts only the lab's connections.
+//! 2. **Count** (`count`). The transactions in its WAL are counted (`wal_count`). Then the node starts as
+//!    a standby that has no upstream, and accepts only the lab's connections.
 //!    It replays all of its own WAL, its rows are compared with the source's, and it stops again.
 //! 3. **Choose a method** (`methods`). If the node has no WAL outside the source's history, it only needs new
 //!    settings (`Straight`). Otherwise `pg_rewind` takes it back to the fork point (`Rewound`). `pg_basebackup`
@@ -42,6 +43,7 @@ use count::{CountResult, read_running_node};
 use futures_util::future::try_join3;
 use replab_model::cluster::command::RejoinMethod;
 use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined};
+use replab_model::cluster::failover::wal_counts::WalWork;
 use replab_model::cluster::messages::{Milestone, OpOutput};
 use replab_model::{Lsn, NodeName};
 use replab_pg::conf::{Setting, Upstream};
@@ -51,7 +53,7 @@ use stored_state::{StoredState, read_stored_state};
 
 use crate::member::standby;
 use crate::subscriptions::failover;
-use crate::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::{ActionResult, Context, Failure, Operation, Result, boxed, link, wal_count};
 
 mod count;
 mod methods;
@@ -74,6 +76,8 @@ pub(crate) struct Rejoin<'a> {
     pub histories: &'a HistoryPair,
     /// The clients whose rows are counted: rows of others come from other groups, which still have them.
     pub clients: &'a RangeInclusive<u32>,
+    /// Counts all other transactions.
+    pub wal: &'a WalWork,
 }
 
 /// A rejoin in progress.
@@ -122,6 +126,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         method,
         histories,
         clients,
+        wal,
     } = request;
     require_login(&op.lab, node, source).await?;
     // A standby that can't follow may never start again.
@@ -146,6 +151,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
     let (_hold, stored, ()) = try_join3(hold_node, read_stored_state(&op.lab, node), prepare_source)
         .await
         .map_err(with_retry_advice)?;
+    boxed(|| wal_count::run(op, wal)).await;
     let run = RejoinRun::new(op, node, source, histories, stored)
         .await
         .map_err(with_retry_advice)?;
@@ -192,6 +198,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         fork,
         end,
         discarded_rows,
+        discarded_transactions: None,
     })
 }
 

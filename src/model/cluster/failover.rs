@@ -55,3 +55,5 @@ pub mod primary_change;
 pub(crate) mod promotion;
 pub(crate) mod promotion_check;
 pub(crate) mod reach;
+pub mod transactions;
+pub mod wal_counts;

@@ -12,8 +12,10 @@ use crate::cluster::command::{Command, CommandOrigin, Rate};
 use crate::cluster::failover::detector::Probe;
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::lineage::Rejoined;
+use crate::cluster::failover::wal_counts::WalRequest;
 use crate::cluster::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
 use crate::cluster::nodes::sql_result::SqlResult;
+use crate::cluster::nodes::statements::Execution;
 use crate::cluster::nodes::topology::{GroupName, Topology};
 use crate::cluster::nodes::watch::WatchAnswer;
 use crate::cluster::old_rules::OldRule;
@@ -346,6 +348,8 @@ pub enum Milestone {
     UnloggedTables(NodeName, Result<Vec<String>, String>),
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
+    /// A statement has ended, with or without an answer.
+    Executed(Execution),
     /// Some of the cases to compare are measured.
     Measured(ComparisonTable),
     /// More of a traced commit was observed. For a commit that is blocked, this also comes after the operation's end.
@@ -475,6 +479,8 @@ pub enum Effect {
     /// Keep reading the query that this operation began to watch, and send `Msg::Watched` when an answer changes; None
     /// stops that.
     Watch(Option<(OpId, String)>),
+    /// Read a server's WAL beyond a fork; `NodeObservation::Wal` answers it.
+    CountTransactions(WalRequest),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.

@@ -16,6 +16,7 @@ pub mod snapshot;
 pub mod sql_result;
 pub mod sql_sessions;
 pub mod standby_settings;
+pub mod statements;
 pub(crate) mod subscribers;
 pub mod topology;
 pub mod watch;

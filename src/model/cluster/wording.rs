@@ -2,7 +2,6 @@
 
 use crate::cluster::failover::downtime;
 use crate::cluster::failover::lineage::HistoryEntry;
-use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::journal::Tone;
 use crate::cluster::nodes::sample::OtherSlots;
 use crate::vocabulary::error_report::ErrorReport;
@@ -53,17 +52,10 @@ pub(crate) fn describe_diverged_standby(model: Model, name: &NodeName, upstream:
 }
 
 fn describe_divergence_fix(model: Model, name: &NodeName) -> String {
-    let resumed = model.primary_changes.last();
-    let resumed = resumed.filter(|change| change.kind == ChangeKind::Resumed);
     if model.patroni.is_some() {
         "Patroni will rewind it if it can".to_owned()
-    } else if let Some(change) = resumed {
-        format!(
-            "it may have the only copy of some writes, so ask `why {}` first",
-            change.new
-        )
     } else {
-        format!("`rejoin {name}` fixes it")
+        model.suggest_rejoin(name, "fixes it")
     }
 }
 

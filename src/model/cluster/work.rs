@@ -14,7 +14,6 @@ pub mod ledger;
 pub mod loss;
 pub mod loss_estimate;
 pub mod marked_write;
-pub(crate) mod missing_wal;
 pub mod node_rows;
 pub mod other_writers;
 pub(crate) mod read_routing;

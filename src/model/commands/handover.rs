@@ -54,7 +54,10 @@ impl CommandHandler for HandoverCommand {
                     "{n} will be killed, so that only one primary is left. Its clients will lose their connections."
                 )
             }
-            Self::Switchover(_) | Self::Failover { .. } | Self::AutoFailover(_) => String::new(),
+            Self::Failover { .. } => model
+                .primary_node()
+                .map_or_default(|primary| model.warn_of_failover_from(primary)),
+            Self::Switchover(_) | Self::AutoFailover(_) => String::new(),
         }
     }
 
@@ -190,6 +193,17 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     role_changes::require_stoppable(model, primary)?;
     let node = require_node(model, name)?;
 
+    // A paused standby is refused later, with the way to resume it.
+    if let Some(target) = node
+        .recovery_target()
+        .filter(|_| model.replay_pause_reason(node).is_none())
+    {
+        return Err(format!(
+            "{name} has {target}, so it would crash if it were promoted before it gets there. {}",
+            target.removal_advice(name)
+        ));
+    }
+
     if !node.follows(&primary.name) {
         return Err(format!(
             "{name} doesn't follow {0} directly; `follow {name} {0}` first",
@@ -227,7 +241,7 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
         return format!("{name} is catching up from the archive: wait until it is streaming");
     }
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
-        return format!("`rejoin {name}` first");
+        return model.suggest_rejoin(name, "makes it stream again");
     }
 
     format!("`why {name}` shows the cause and the next step")
@@ -408,7 +422,8 @@ fn describe_fence(model: Model, name: &NodeName) -> String {
     match remaining.as_slice() {
         [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
-            "{name} is fenced: {only} is the only running primary. `verify` says what is lost, `rejoin {name}` brings {name} back"
+            "{name} is fenced: {only} is the only running primary. {}",
+            model.suggest_rejoin(name, "brings it back")
         ),
         several => format!("{name} is fenced; {} are still primaries", several.join(" and ")),
     }

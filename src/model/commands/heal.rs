@@ -36,10 +36,10 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
         Fault::Down(n) if model.is_restored_copy(n) => Ok(PowerAction::Start.command_for(n.clone())),
         Fault::Rival(n) => Err(format!(
-            "{n} remains a second primary: `fence {n}` kills it, `rejoin {n}` then makes it a standby"
+            "{n} remains a second primary: `why {n}` shows how to keep either, and what that discards"
         )),
         Fault::Down(n) if !model.restarts_as_standby(n) && model.primary.as_ref() != Some(n) => {
-            Err(why_not_started(model.node(n)?))
+            Err(why_not_started(model, model.node(n)?))
         }
         Fault::Down(n) | Fault::ReplayStopped(n, _)
             if model.restarts_as_standby(n) && model.node(n)?.promotes_at_recovery_target() =>
@@ -69,13 +69,14 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
 }
 
 /// Why `heal` doesn't start a node that the lab hasn't seen as a standby.
-fn why_not_started(node: &Node) -> String {
+fn why_not_started(model: Model, node: &Node) -> String {
     let name = &node.name;
     if node.errors.last(Activity::Running).is_some() {
         format!("{name} stays down: it exited with an error, which `why {name}` explains")
     } else if node.is_primary() {
         format!(
-            "{name} stays down: it was a primary, and starting it would create a second one; `rejoin {name}` makes it a standby"
+            "{name} stays down: it was a primary, and starting it would create a second one; {}",
+            model.suggest_rejoin(name, "makes it a standby")
         )
     } else {
         format!("{name} stays down: it has never responded, so it might start as a second primary")

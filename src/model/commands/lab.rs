@@ -41,7 +41,10 @@ impl CommandHandler for LabCommand {
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self.clone() {
             Self::Heartbeat(on) => return Ok(set_heartbeat(model, on)),
-            Self::Verify => Action::Verify(model.members().map(|node| node.name.clone()).collect()),
+            Self::Verify => Action::Verify(
+                model.members().map(|node| node.name.clone()).collect(),
+                model.view().wal_work(model.members(), None),
+            ),
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
@@ -56,6 +59,7 @@ impl CommandHandler for LabCommand {
                     opens,
                     reports_session_end: !is_end_known,
                     rights: model.shared.sql_rights(origin),
+                    is_watched: origin == CommandOrigin::User,
                 }
             }
         }))
@@ -69,14 +73,13 @@ impl CommandHandler for LabCommand {
                 model.writer.plan.target = None;
                 return vec![Effect::Heartbeat(None), Effect::Writer(model.writer.plan.clone())];
             }
-            Self::Sql(Sql {
-                node,
-                session: Some(session),
-                ..
-            }) => {
-                model.shared.statement_started(session, node, id, op.origin);
+            Self::Sql(sql) => {
+                model.record_statement(id, op, sql);
+                if let Some(session) = &sql.session {
+                    model.shared.statement_started(session, &sql.node, id, op.origin);
+                }
             }
-            Self::Sql(_) | Self::Heartbeat(_) => {}
+            Self::Heartbeat(_) => {}
         }
         Vec::new()
     }
@@ -93,9 +96,6 @@ impl CommandHandler for LabCommand {
             (Self::Verify, OpOutput::Verified(reading)) => record_verification(model, reading, ended.op),
             (Self::Sql(sql), OpOutput::Sql(result)) => {
                 model.shared.sql = Some((sql.node.clone(), result.clone()));
-                if ended.op.origin != CommandOrigin::Script {
-                    model.shared.user_sql.clone_from(&model.shared.sql);
-                }
             }
             (Self::Reset, output) => return model.reset_state(output),
             (Self::Verify | Self::Sql(_) | Self::Heartbeat(_), _) => {}
@@ -198,11 +198,7 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
             .or_else(|| describe_loss_without_failover(model.view()))
             .or_else(|| describe_patronis_rule_changes(model.view(), &verification));
     }
-    verification.missing_wal = if model.shared.has_external_clients {
-        model.missing_wal()
-    } else {
-        None
-    };
+    verification.lost_transactions = model.view().disclosed_lost_transactions();
     if has_subscriptions {
         verification.acked = ids_union(&ledger.acked, &ledger.warned);
         verification.foreign = foreign;
@@ -225,6 +221,7 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
             evaluated: false,
             lost: 0,
             stranded: 0,
+            lost_transactions: None,
             verdict: Verdict::Unknown(why),
             ..verification
         };
@@ -298,7 +295,7 @@ fn describe_verdict(model: Model) -> (Tone, String) {
         Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };
 
-    let verdict = if verification.lost > 0 {
+    let verdict = if verification.has_loss() {
         verification.headline()
     } else {
         format!(

@@ -41,7 +41,10 @@ impl CommandHandler for MemberCommand {
     fn confirmation_warning(&self, model: Model) -> String {
         match self {
             Self::Rejoin { node, .. } => rejoin::confirmation_warning(model, node),
-            Self::Remove(n) => format!("{n} will be removed with all its data. This can't be undone."),
+            Self::Remove(n) => format!(
+                "{n} will be removed with all its data. {}This can't be undone.",
+                model.warn_of_discard("That", n).map_or_default(|warning| warning + " ")
+            ),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
                 String::new()
             }
@@ -57,10 +60,12 @@ impl CommandHandler for MemberCommand {
                 upstream,
             },
             Self::Rejoin { node, method } => {
-                let source = rejoin::primary_to_follow(model.view())
-                    .map(|n| n.name.clone())
-                    .ok_or("there is no primary")?;
+                let view = model.view();
+                let source = view.primary_to_follow().ok_or("there is no primary")?;
+                let wal = view.wal_work(view.group.node(&node), Some(source));
+                let source = source.name.clone();
                 Action::Rejoin {
+                    wal,
                     histories: model.history_pair(&node, &source),
                     clients: model.client_id_range(),
                     node,

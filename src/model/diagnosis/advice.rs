@@ -4,8 +4,8 @@
 //! fix with the step that has to come first. It offers a command only if the lab would accept it, and if it hasn't just
 //! failed. Following the advice must lead to a healthy cluster, which `tests/postgres/walk.rs` checks.
 //!
-//! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If `rejoin p`
-//! then fails, the advice becomes `rejoin p rebuild`.
+//! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If p has
+//! rows of the user's, it then is to dump them. If `rejoin p` fails, the advice becomes `rejoin p rebuild`.
 
 use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::cause_name::CauseName;
@@ -55,14 +55,6 @@ impl AdviceStep {
 }
 
 impl Model<'_> {
-    /// If there are two histories, the lab command that would keep the one that [`Self::advice`] discards.
-    pub fn other_repair_command(self) -> Option<Command> {
-        let choice = self.choice_of_history()?;
-        let findings = self.findings();
-        let finding = findings.iter().find(|finding| self.presents(&choice, finding))?;
-        self.diagnose(finding).other_repair?.lab_command
-    }
-
     /// The lab commands that `why` advises for this group, the most urgent first. They all lead to the same history.
     pub fn advice(self) -> Vec<Command> {
         let mut findings = self.findings();
@@ -184,6 +176,12 @@ impl Model<'_> {
         let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
         if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {
             return Some(AdviceStep::new(HandoverCommand::Fence(node.name.clone())));
+        }
+
+        if facts.is_rejoin()
+            && let Some(saving) = self.saving_before_rejoin(node)
+        {
+            return Some(AdviceStep::new(saving));
         }
 
         let rival = self.rival_primaries().next().filter(|_| node.name == primary.name);

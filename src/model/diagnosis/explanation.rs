@@ -130,7 +130,7 @@ pub(crate) fn explained(cause: CauseName, explanation: impl Into<String>) -> Dia
 
 impl<'a> Model<'a> {
     /// Puts a finding into words.
-    pub fn diagnose(self, finding: &Finding) -> Diagnosis {
+    pub fn diagnose(self, finding: &Finding<'a>) -> Diagnosis {
         let mut diagnosis = self.explain(finding);
         finding.symptom.word().clone_into(&mut diagnosis.state);
         diagnosis.summary = finding.summary();
@@ -149,40 +149,8 @@ impl<'a> Model<'a> {
         }
 
         self.choose_lab_commands(finding, &mut diagnosis);
-        self.say_what_is_discarded(finding, &mut diagnosis);
+        self.apply_repairs(finding, &mut diagnosis);
         diagnosis
-    }
-
-    /// Adds what the fix discards, and the other repair if that would keep it.
-    fn say_what_is_discarded(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        // The fix for a primary that has gone back rebuilds the server that is ahead of it.
-        let ahead = finding.peer.filter(|_| finding.symptom == Symptom::WentBack);
-        let node = ahead.and_then(|name| self.node(name)).unwrap_or(finding.node);
-        let rebuilds_by_hand = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
-        let discarding = if rebuilds_by_hand {
-            Some(("The fix".to_owned(), node))
-        } else {
-            let rejoin = diagnosis.lab_command.as_ref();
-            rejoin.and_then(|command| Some((format!("`{command}`"), self.node_with_data_rejoined_by(command)?)))
-        };
-
-        match self.choice_of_history() {
-            Some(choice) if self.presents(&choice, finding) => self.present_choice(&choice, diagnosis),
-            Some(choice) if self.defer_to_choice(&choice, finding, diagnosis) => return,
-            _ => {
-                let discarded = discarding.map(|(action, node)| self.describe_discarded_writes(&action, node));
-                diagnosis.explanation.extend(discarded);
-            }
-        }
-        if rebuilds_by_hand {
-            diagnosis.explanation += &self.describe_saved_copy(node);
-        }
-    }
-
-    fn node_with_data_rejoined_by(self, command: &Command) -> Option<&'a Node> {
-        let facts = command.facts();
-        let name = facts.names.first().filter(|_| facts.is_rejoin())?;
-        self.group.node(name).filter(|node| node.has_sampled_data())
     }
 
     /// The running primary beside which this node would start as a second one.
@@ -238,18 +206,6 @@ impl<'a> Model<'a> {
         } else {
             finding.symptom.spec().inspect
         }
-    }
-
-    fn describe_saved_copy(self, node: &Node) -> String {
-        let mut text = " The shell commands save a copy before they replace any data.".to_owned();
-        if node.is_primary() && !self.archive.is_unused() {
-            text += " A rebuilt primary also loses any WAL that it hasn't archived, so first copy the segments that have a \
-                .ready file in pg_wal/archive_status to the archive.";
-        }
-        if self.patroni.is_none() {
-            text += " `rejoin` saves no copy, and keeps only the settings in postgresql.auto.conf.";
-        }
-        text
     }
 
     fn explain(self, finding: &Finding) -> Diagnosis {

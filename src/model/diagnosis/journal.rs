@@ -3,10 +3,10 @@
 
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
-use crate::cluster::log::known_errors::find_client_error;
+use crate::cluster::log::known_errors::{Remedy, find_client_error};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{OngoingSymptom, Symptom};
-use crate::diagnosis::explanation::Diagnosis;
+use crate::diagnosis::explanation::{Diagnosis, rejoin};
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding, Subject};
 use crate::{Model, ModelMut, Node, Stamp};
 
@@ -263,9 +263,12 @@ pub(crate) fn describe_error_since(model: Model, node: &Node, since: Stamp) -> O
     let diagnosis = model.diagnose(&Finding::new(node, symptom, Cause::Logged(error)));
     let name = &node.name;
     let next_step = match diagnosis.lab_command {
-        Some(command) => format!("; `{command}` fixes it"),
-        None if error.known().is_some() => format!("; `why {name}` shows the next step"),
-        None => String::new(),
+        Some(command) if command == rejoin(name).into() => format!("; {}", model.suggest_rejoin(name, "fixes it")),
+        Some(command) if !command.facts().is_rejoin() && diagnosis.remedy != Remedy::Rebuild => {
+            format!("; `{command}` fixes it")
+        }
+        _ if error.known().is_some() => format!("; `why {name}` shows the next step"),
+        _ => String::new(),
     };
     Some(format!("{name}: {}{next_step}", error.quote().trim_end_matches('.')))
 }

@@ -12,6 +12,7 @@
 
 use crate::cluster::failover::lost_writes::{CountedLoss, EarlierLoss};
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
+use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::symptom::{Badge, Level};
@@ -43,9 +44,10 @@ pub enum Situation {
     WritesFail,
     /// The primary has started from older data, and this server has WAL that it has lost.
     WentBack(NodeName),
-    /// This failover has lost acknowledged writes. Without one, these are all that the primary lacks.
+    /// This failover has lost acknowledged writes or other committed transactions. Without one, the last `verify` has
+    /// found the primary to lack some.
     LostWrites(Option<Failover>, Loss),
-    /// This failover is not known to have lost an acknowledged write.
+    /// This failover is not known to have lost anything.
     FailedOver(Failover, Loss),
     /// The group's primary is down, and its clients write to this group meanwhile.
     ClientsMoved(GroupName),
@@ -65,6 +67,22 @@ pub struct Failover {
     pub outage_us: Option<u64>,
     /// What had been lost before it.
     pub earlier_loss: Option<EarlierLoss>,
+    /// The other committed transactions that it has lost. None until they are counted, and in a lesson until `verify`.
+    pub transactions: Option<Box<TransactionCount>>,
+    /// How many of those had been lost before it.
+    pub earlier_transactions: u64,
+}
+
+impl Failover {
+    pub fn has_earlier_loss(&self) -> bool {
+        self.earlier_loss.is_some() || self.earlier_transactions > 0
+    }
+
+    fn may_have_lost_transactions(&self) -> bool {
+        self.transactions
+            .as_ref()
+            .is_some_and(|count| count.may_have_transactions())
+    }
 }
 
 /// The acknowledged writes that the primary lacks.
@@ -149,7 +167,11 @@ impl Situation {
             | Self::WentBack(_)
             | Self::LostWrites(..) => Severity::Suffering,
             Self::Stale(_) | Self::ClientsMoved(_) | Self::StaleReads(_) | Self::Fault(_) => Severity::AtRisk,
-            Self::FailedOver(failover, Loss::Counted(0)) if failover.earlier_loss.is_none() => Severity::Fine,
+            Self::FailedOver(failover, Loss::Counted(0))
+                if !failover.has_earlier_loss() && !failover.may_have_lost_transactions() =>
+            {
+                Severity::Fine
+            }
             Self::Resetting | Self::FailedOver(..) => Severity::Notice,
             Self::Ok => Severity::Fine,
         }
@@ -265,13 +287,19 @@ impl Model<'_> {
             .last_promotion()
             .filter(|change| self.is_news(change, verification))
         else {
-            let lost = verification?.lost;
-            return (lost > 0).then_some(Situation::LostWrites(None, Loss::Counted(lost)));
+            let verification = verification.filter(|verification| verification.has_loss())?;
+            return Some(Situation::LostWrites(None, Loss::Counted(verification.lost)));
         };
 
         // A lesson may ask what was lost, so it gets no estimates.
         let has_estimates = self.shared.script.is_none();
+        let may_count = (has_estimates || change.counted.is_some()) && !self.shared.disclosure().hides_causes;
+        let transactions = self.transactions_lost_by(change).filter(|_| may_count);
+        let lost_now = transactions.as_ref().map_or(0, |count| count.transactions);
+        let lost_in_all = self.lost_transactions().filter(|_| may_count);
         let failover = Failover {
+            transactions: transactions.map(Box::new),
+            earlier_transactions: lost_in_all.map_or(0, |count| count.transactions.saturating_sub(lost_now)),
             primary: change.new.clone(),
             is_switchover: change.kind == ChangeKind::Switchover,
             outage_us: change.outage_us,
@@ -279,13 +307,12 @@ impl Model<'_> {
         };
         let loss = match &change.counted {
             Some(counted) if counted.at_most() > 0 => Loss::from(counted),
-            Some(_) if has_estimates => self.uncounted_loss_by(change).map_or(Loss::Counted(0), Loss::Estimated),
             Some(_) => Loss::Counted(0),
             None if has_estimates => Loss::Estimated(self.estimate_loss_by(change)),
             None => Loss::Estimated(LossEstimate::Unknown),
         };
 
-        Some(if loss.is_loss() {
+        Some(if loss.is_loss() || lost_now > 0 {
             Situation::LostWrites(Some(failover), loss)
         } else {
             Situation::FailedOver(failover, loss)

@@ -1,7 +1,6 @@
 //! Which servers still have the WAL that a restore over the primary has undone, and whether they can be promoted.
 
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
-use crate::diagnosis::kept_history::position;
 use crate::{Model, Node};
 
 impl<'a> Model<'a> {
@@ -13,8 +12,14 @@ impl<'a> Model<'a> {
             return None;
         }
 
-        let ahead = self.other_holders().filter(|node| self.has_wal_undone_by(change, node));
-        ahead.max_by_key(|node| (!self.is_overwritten(node), position(node), node.is_responding()))
+        let is_holder = |node: &&Node| {
+            let is_member = !node.is_restored && self.has_own_system_identifier(node);
+            is_member && self.primary.as_ref() != Some(&node.name) && node.has_sampled_data()
+        };
+        // Among equals, the first node wins.
+        let holders = self.group.nodes.iter().rev().filter(is_holder);
+        let ahead = holders.filter(|node| self.has_wal_undone_by(change, node));
+        ahead.max_by_key(|node| (!self.is_overwritten(node), node.wal_position(), node.is_responding()))
     }
 
     /// Whether this change was a restart from older data, and the node has some of the WAL that it has undone.
@@ -24,14 +29,6 @@ impl<'a> Model<'a> {
         };
         let was_undone = |timeline: usize| self.reach_of_history(old, timeline) > self.reach_of_history(new, timeline);
         change.kind == ChangeKind::Resumed && self.timelines_beyond(node, new).any(was_undone)
-    }
-
-    /// Whether `server` continues from a restore that has undone some of the WAL that `other` has.
-    pub(super) fn was_restored_behind(self, server: &Node, other: &Node) -> bool {
-        let ancestry = server.history.map_or_default(|own| self.timeline_ancestry(own));
-        self.primary_changes.iter().any(|change| {
-            change.history.is_some_and(|history| ancestry.contains(&history)) && self.has_wal_undone_by(change, other)
-        })
     }
 
     /// Whether a standby has streamed a restored primary's new WAL over the end of its own, which happens if the timeline

@@ -157,12 +157,16 @@ fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
     match &outcome.result {
         Ok(OpOutput::Sql(result) | OpOutput::Files(result)) => {
             model.shared.statement_ended(id, Some(result));
+            model.shared.record_answer(id, Ok(result));
             model.shared.sql_results.insert(id, result.clone());
             while model.shared.sql_results.len() > MAX_FINISHED_OPS {
                 model.shared.sql_results.pop_first();
             }
         }
-        Err(_) => model.shared.statement_ended(id, None),
+        Err(why) => {
+            model.shared.statement_ended(id, None);
+            model.shared.record_answer(id, Err(why));
+        }
         Ok(_) => {}
     }
 }

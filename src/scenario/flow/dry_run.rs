@@ -292,6 +292,7 @@ impl DryRun {
             Action::Rejoin { node, source, .. } => {
                 self.assume_replay_paused(&node, false);
                 return OpOutput::Rejoined(Rejoined {
+                    discarded_transactions: None,
                     source,
                     method: RejoinedBy::Straight,
                     discarded_rows: Ok(WriteIds::default()),

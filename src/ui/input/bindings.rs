@@ -26,7 +26,6 @@ use crate::windows::logs::LogsWindow;
 use crate::windows::recipes::RecipesWindow;
 use crate::windows::rule::RuleWindow;
 use crate::windows::shared_rows::SharedRowsWindow;
-use crate::windows::sql::SqlWindow;
 use crate::windows::steps::StepsWindow;
 use crate::windows::verdict::VerdictWindow;
 use crate::windows::why::WhyWindow;
@@ -100,13 +99,9 @@ pub const TABLE: &[KeyBinding] = &[
         Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
     )
     .help("remove the node and all its data (asks first)"),
-    Node.new_binding(
-        &[C('i')],
-        "SQL",
-        Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))),
-    )
-    .hint(16)
-    .help("run SQL on the node"),
+    Node.new_binding(&[C('i')], "SQL", Send(crate::panels::console::sql::open))
+        .hint(16)
+        .help("type SQL for this node in the console; Esc returns to the lab's keys, and then hides it"),
     Node.new_binding(&[C('$')], "shell", Send(crate::panels::shell::open))
         .hint(11)
         .help("open a shell on this node, or on the node that the lesson needs; Ctrl-] leaves the shell running"),
@@ -179,7 +174,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("show what one client sent and received, including warnings"),
     Writes
         .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
-        .help("show the last verdict: the writes present, missing or stranded on each node"),
+        .help("show the last verdict: the writes on each node, and your own lost transactions"),
     Writes
         .new_binding(&[C('G')], "conflicts", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "conflict-policy"])
@@ -190,7 +185,7 @@ pub const TABLE: &[KeyBinding] = &[
             "watch",
             Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))),
         )
-        .help("watch a query's rows on all servers side by side, with differences marked; or stop watching"),
+        .help("watch the console's last query, or another one, on all servers side by side; or stop watching"),
     Lesson
         .new_binding(&[C(' '), C('.')], "next", Send(next_step))
         .continuing_lesson()
@@ -304,7 +299,7 @@ pub const TABLE: &[KeyBinding] = &[
         "failover",
         Action(|_, _| Ok(HandoverCommand::Failover { allow_loss: false }.into())),
     )
-    .help("fail over: promote the most advanced standby, and repoint the others to it"),
+    .help("fail over: promote the most advanced standby and repoint the others; asks if the primary works"),
     Lab.new_binding(
         &[C('K')],
         "skip lease",

@@ -53,6 +53,7 @@ pub enum Key {
     PageUp,
     PageDown,
     F4,
+    F9,
     /// The keys that edit a line by words. Each terminal has its own, with Ctrl or with Alt.
     WordLeft,
     WordRight,
@@ -63,8 +64,9 @@ pub enum Key {
 }
 
 /// The keys that print nothing, each with its name and its code in the terminal.
-const NAMED_KEYS: [(Key, &str, KeyCode); 16] = [
+const NAMED_KEYS: [(Key, &str, KeyCode); 17] = [
     (Key::F4, "F4", KeyCode::F(4)),
+    (Key::F9, "F9", KeyCode::F(9)),
     (Key::Char(' '), "Space", KeyCode::Char(' ')),
     (Key::Enter, "Enter", KeyCode::Enter),
     (Key::Esc, "Esc", KeyCode::Esc),

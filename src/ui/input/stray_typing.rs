@@ -35,13 +35,15 @@ impl View {
             && letter.is_alphabetic()
             && letter != first.letter
             && at_ms.saturating_sub(first.at_ms) < TYPING_MS
+            && !self.has_sql_keys()
             && !self.top_window_expects(letter)
         {
             return Some(first.letter);
         }
 
+        let is_for_lab = self.windows.is_empty() && self.past.is_none() && !self.has_sql_keys();
         let may_begin_word = letter.is_alphabetic() || letter == '\\';
-        if may_begin_word && model.shared.script.is_some() && self.windows.is_empty() && self.past.is_none() {
+        if may_begin_word && model.shared.script.is_some() && is_for_lab {
             self.last_letter = Some(PressedLetter { letter, at_ms });
         }
         None
@@ -114,9 +116,5 @@ impl Window for StrayTypingWindow {
             _ => {}
         }
         WindowOutcome::Stay(None)
-    }
-
-    fn stays_above_lesson(&self) -> bool {
-        true
     }
 }

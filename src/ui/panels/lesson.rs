@@ -408,7 +408,7 @@ fn footer_lines(
     let width = usize::from(area.width);
     let height = area.height;
     if let Some(mistake) = script.shown_mistake(model.shared.now) {
-        return (mistake::offer_lines(mistake, width, view), 0);
+        return (mistake::offer_lines(mistake, model, width, view), 0);
     }
 
     let mut lines = metric_lines(script, model, width, view);
@@ -416,8 +416,8 @@ fn footer_lines(
         lines.extend(shop::activity_lines(model, width, theme));
     }
 
-    // Beside a shell, the commands need the lines of a question that is answered.
-    if view.focused_shell().is_none() || !script.is_learners_turn() {
+    // Beside the console, the commands need the lines of a question that is answered.
+    if !view.is_typing() || !script.is_learners_turn() {
         lines.extend(quiz_choice_lines(script, width, theme));
     }
 
@@ -493,8 +493,8 @@ fn footer_lines(
             }
             lines.extend(finished_lesson_lines(script, width, view));
         }
-        // The keys of a task don't apply in the shell, and its text needs the line.
-        (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
+        // The keys of a task don't apply in the console, and its text needs the line.
+        (None, None) if view.is_typing() && script.has_open_task() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
 
@@ -562,7 +562,7 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
 
     let next = if view.class.is_none() && view.next_lesson == NextLesson::AnotherCause {
         "N another cause  "
-    } else if view.is_presenting(script) && view.next_lesson_name(script).is_ok() {
+    } else if view.is_presenting(script) && view.next_lesson_name(script).is_ok() && !view.is_typing() {
         "Space next lesson  "
     } else if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
         "N first drill  "

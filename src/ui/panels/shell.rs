@@ -9,12 +9,13 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
-use ratatui::widgets::{Borders, Widget};
+use ratatui::widgets::Widget;
 use replab_model::{Lab, LabStage, Model, NodeName};
 use tui_term::widget::{Cursor, PseudoTerminal};
 
 use crate::input::keys::{Intent, KeyInput};
-use crate::screen::layout::{self, MIN_SIZE};
+use crate::panels::console::{self, scrollback};
+use crate::screen::layout;
 use crate::view::{KeyResult, Panel, View};
 use crate::widgets;
 
@@ -152,8 +153,10 @@ pub struct ShellPane {
     pub shown: Option<NodeName>,
     /// What the lesson waited for in the last frame.
     pub expected_key: ExpectedKey,
-    /// Whether a shell was entered or typed in since the lesson's text appeared.
+    /// Whether the console was entered or typed in since the lesson's text appeared.
     pub is_used_since_text: bool,
+    /// The number of the first journal entry since the shell last had the keys.
+    pub(crate) first_unseen_entry: usize,
     /// Whether the lesson was over in the last frame.
     was_lesson_over: bool,
     /// Whether the lab was showing a solution in the last frame.
@@ -183,7 +186,7 @@ impl View {
 
     /// The shell that gets the keys, if one does.
     pub fn focused_shell(&self) -> Option<&ShellScreen> {
-        if self.focus == Panel::Shell && self.windows.is_empty() {
+        if self.is_console_focused() {
             self.shown_shell()
         } else {
             None
@@ -193,16 +196,8 @@ impl View {
     /// Shows this node's shell, and gives it the keys.
     pub fn enter_shell(&mut self, node: NodeName) {
         self.shell.shown = Some(node);
-        self.zoom = false;
-        self.large = false;
-        self.shell.is_used_since_text = true;
-        self.focus_on(Panel::Shell);
-    }
-
-    /// Gives the keys back to the lab; the arrows then select a node.
-    pub fn leave_shell(&mut self) {
-        self.zoom = false;
-        self.focus_on(Panel::Cluster);
+        self.sql.node = None;
+        self.enter_console();
     }
 
     /// Forgets this node's shell.
@@ -210,8 +205,8 @@ impl View {
         self.shell.screens.retain(|screen| screen.node != *node);
         if self.shell.shown.as_ref() == Some(node) {
             self.shell.shown = None;
-            if self.focus == Panel::Shell {
-                self.leave_shell();
+            if self.focus == Panel::Console {
+                self.leave_console();
             }
         }
     }
@@ -219,13 +214,9 @@ impl View {
     /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows
     /// a part of it.
     pub fn focused_shell_size(&self, lab: &Lab) -> Option<(u16, u16)> {
-        let is_too_small = self.size.0 < MIN_SIZE.0 || self.size.1 < MIN_SIZE.1;
-        if self.focused_shell().is_none() || is_too_small {
-            return None;
-        }
-
+        self.focused_shell()?;
         let screen = layout::layout_at_last_size(lab, self);
-        Some((screen.pane(Panel::Shell)?.area.width, screen.terminal_rows))
+        Some((screen.pane(Panel::Console)?.area.width, screen.terminal_rows))
     }
 
     /// Scrolls the lesson's text down by so many lines, or up.
@@ -240,29 +231,25 @@ impl View {
         self.scroll.insert(Panel::Lesson, first.saturating_add_signed(lines));
     }
 
-    /// Scrolls with the wheel, without moving the keys into a shell or out of it. Returns whether it took the input.
-    pub(crate) fn handle_wheel_near_shell(&mut self, lab: &Lab, input: &KeyInput) -> bool {
+    /// Scrolls with the wheel, without moving the keys into the console or out of it. Returns whether it took the input.
+    pub(crate) fn handle_wheel_near_console(&mut self, lab: &Lab, input: &KeyInput) -> bool {
         let KeyInput::Wheel { is_up, column, row } = *input else {
             return false;
         };
-        if !self.windows.is_empty() {
+        if !self.windows.is_empty() || !self.has_open_console() {
             return false;
         }
-        let Some(node) = self.shown_shell().map(|shell| shell.node.clone()) else {
-            return false;
-        };
 
         let panes = layout::layout_at_last_size(lab, self).panes;
         let under_mouse = panes.iter().find(|pane| pane.area.contains((column, row).into()));
         let lines = if is_up { -1 } else { 1 };
         match under_mouse.map(|pane| pane.panel) {
-            Some(Panel::Shell) => {
-                if let Some(shell) = self.shell.screen_mut(&node) {
-                    shell.scroll_back(-lines);
-                }
-            }
+            Some(Panel::Console) => match self.shell.shown.clone().and_then(|node| self.shell.screen_mut(&node)) {
+                Some(shell) => shell.scroll_back(-lines),
+                None => self.scroll_sql_console(lab, |_| -lines),
+            },
             Some(Panel::Lesson) => self.scroll_lesson(lab, lines),
-            _ => return self.focus == Panel::Shell,
+            _ => return self.focus == Panel::Console,
         }
         true
     }
@@ -281,17 +268,21 @@ pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     Ok(Some(Intent::Shell(node)))
 }
 
-/// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is
-/// clean.
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+/// Draws the terminal. Below it are the real statements of the keys that were pressed since it was left.
+pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let Some(shell) = view.shown_shell() else { return };
+    let model = lab.group_at(view.group);
     let theme = &view.theme;
     let terminal = shell.terminal();
     let focused = view.focused_shell().is_some();
-    widgets::clear_area(buf, area, theme);
-    widgets::panel_block(format!("Shell on {}", shell.node), focused, theme)
-        .borders(Borders::TOP)
-        .render(area, buf);
+    let mut inside = console::draw_title(buf, area, format!("Shell on {}", shell.node), focused, theme);
+    if !focused && !view.hides_panels(model) {
+        let size = (inside.width.into(), inside.height.saturating_sub(1).into());
+        let sent = scrollback::last_lines(lab, view.shell.first_unseen_entry, size, theme);
+        let rows = sent.len() as u16;
+        widgets::draw_at_bottom(buf, inside, sent);
+        inside.height -= rows;
+    }
 
     let needed = lesson::needed_instead_of(&shell.node, model);
     let note = match (&shell.ended, terminal.scrollback(), view.node_for_shell(model)) {
@@ -313,7 +304,6 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         .render(whole.area, &mut whole);
 
     // A pane that is smaller than the terminal shows the rows up to the cursor.
-    let inside = widgets::skip_top_rows(area, 1);
     let first = (terminal.cursor_position().0 + 1).saturating_sub(inside.height);
     let or_theme = |colour, base: Option<Color>| {
         if colour == Color::Reset {
@@ -337,8 +327,8 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     }
 }
 
-/// The last line while a shell has the keys: the few keys that don't go to it.
-pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, model: Model, view: &View) {
+/// The few keys that don't go to the shell.
+pub(crate) fn key_hints(shell: &ShellScreen, model: Model, view: &View) -> Vec<(&'static str, String)> {
     let mut hints: Vec<(&str, String)> = Vec::new();
     let mut add = |key, label: &str| hints.push((key, label.to_owned()));
     match &model.shared.script {
@@ -383,9 +373,5 @@ pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
             add("exit", "ends it");
         }
     }
-
-    let spans = hints
-        .into_iter()
-        .map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
-    widgets::line(buf, area, widgets::hint_line(spans, usize::from(area.width) + 2));
+    hints
 }

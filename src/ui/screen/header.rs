@@ -14,9 +14,7 @@ use crate::screen::layout::ScreenLayout;
 use crate::text::prose;
 use crate::view::{Panel, View};
 use crate::widgets::{self, badge};
-use crate::windows::command::CommandWindow;
 use crate::windows::shared_rows::SharedRowsWindow;
-use crate::windows::sql::SqlWindow;
 
 mod answer;
 mod consequence;
@@ -147,9 +145,8 @@ impl<'a> Status<'a> {
         };
 
         // A journal entry must not cover what is being typed, or the menu that resolves the conflict that it reports.
-        let is_in_use = view.top_window::<CommandWindow>().is_some()
-            || view.top_window::<SqlWindow>().is_some()
-            || view.top_window::<SharedRowsWindow>().is_some();
+        let is_in_use =
+            view.prompt().is_some() || view.sql.node.is_some() || view.top_window::<SharedRowsWindow>().is_some();
         if view.toast.is_none() && is_in_use {
             return;
         }

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::Span;
-use replab_model::{LabStage, Model, Node};
+use replab_model::{LabStage, Model, Node, NodeName};
 
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::lesson_keys::{allows_any_key, lesson_keys};
@@ -19,14 +19,14 @@ use crate::widgets;
 /// A key, and what the line says about it.
 struct Hint {
     key: Key,
-    spans: [Span<'static>; 2],
+    spans: Vec<Span<'static>>,
 }
 
 impl Hint {
     fn new(key: Key, label: &str, theme: &Theme) -> Self {
         Self {
             key,
-            spans: widgets::key_hint(key, label, theme),
+            spans: widgets::key_hint(key, label, theme).into(),
         }
     }
 
@@ -34,7 +34,7 @@ impl Hint {
     fn with_arrows(key: Key, label: &str, theme: &Theme) -> Self {
         Self {
             key,
-            spans: [Span::styled("↑↓", theme.key), span!(" {label}  ")],
+            spans: vec![Span::styled("↑↓", theme.key), span!(" {label}  ")],
         }
     }
 }
@@ -79,6 +79,7 @@ fn live_hints<'a>(available: usize, model: Model<'a>, view: &'a View) -> impl It
 
     let mut left_out: Vec<Key> = hints.iter().map(|hint| hint.key).chain(LAST).collect();
     left_out.extend(steps.iter().map(|step| step.key));
+    left_out.extend(steps.iter().any(|step| step.discards).then_some(WHY));
     if selected_node_needs_repair(&steps, model, view) {
         // A standby that has lost its primary must not become a second one.
         left_out.push(PROMOTE);
@@ -125,11 +126,17 @@ fn main_hints(steps: &[NextStep], model: Model, view: &View) -> Vec<Hint> {
         return Vec::new();
     }
 
+    // Nothing matters more than the rows that could be lost, so those steps get the room of the main actions.
+    let is_about_rows = |step: &NextStep| step.discards || (step.key == WHY && step.node.is_some());
+    if steps.iter().any(is_about_rows) {
+        return Vec::new();
+    }
+
     let mut keys = MAIN.to_vec();
-    keys.retain(|key| steps.iter().all(|step| step.key != *key));
     if !model.troubles().is_empty() {
         keys.push(WHY);
     }
+    keys.retain(|key| steps.iter().all(|step| step.key != *key));
     hints_for(&keys, model, view).collect()
 }
 
@@ -172,8 +179,9 @@ fn needs_selection(step: &NextStep, model: Model, view: &View) -> bool {
 }
 
 fn acts_on_other_node(step: &NextStep, model: Model, view: &View) -> bool {
-    step.node
-        .is_some_and(|name| view.selected_node(model).is_some_and(|node| node.name != *name))
+    let is_other_selected = |name: &NodeName| view.selected_node(model).is_some_and(|node| node.name != *name);
+    step.key != WHY
+        && step.node.is_some_and(is_other_selected)
         && binding_for(step.key).is_some_and(|row| row.unavailable_reason(model, view).is_none())
 }
 
@@ -185,16 +193,21 @@ fn step_hint(step: &NextStep, model: Model, view: &View) -> Hint {
         return Hint::new(step.key, verb, theme);
     };
 
-    match view.selected_node(model) {
+    let cost = if step.discards { ", losing writes" } else { "" };
+    let mut hint = match view.selected_node(model) {
         Some(selected) if acts_on_other_node(step, model, view) => {
             if step.repairs {
-                Hint::with_arrows(step.key, &format!("select {node} to {verb}"), theme)
+                Hint::with_arrows(step.key, &format!("select {node} to {verb}{cost}"), theme)
             } else {
                 Hint::new(step.key, &format!("{verb} {}", selected.name), theme)
             }
         }
-        _ => Hint::new(step.key, &format!("{verb} {node}"), theme),
+        _ => Hint::new(step.key, &format!("{verb} {node}{cost}"), theme),
+    };
+    if step.discards {
+        hint.spans.extend(Hint::new(WHY, "how to save them", theme).spans);
     }
+    hint
 }
 
 /// Whether the primary has changed since the lost writes were last counted, and `verify` could count them now.

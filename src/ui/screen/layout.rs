@@ -10,9 +10,9 @@ use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
 use crate::widgets::{skip_top_rows, split_columns, top_rows};
 
+mod console;
 pub(crate) mod lesson;
 mod sandbox;
-mod shell;
 mod transcript;
 mod without_panels;
 
@@ -22,8 +22,8 @@ pub(crate) const MIN_SIZE: (u16, u16) = (60, 16);
 /// Columns and lines that a diagram needs, with its frame.
 const DIAGRAM: (u16, u16) = (80, 10);
 
-/// Lines of a window with a prompt and an answer, at least.
-const WINDOW_HEIGHT: u16 = 7;
+/// Lines of the `:` prompt below a layout that has no place for the console.
+const PROMPT_HEIGHT: u16 = 5;
 
 /// The whole screen.
 pub(crate) struct ScreenLayout {
@@ -50,16 +50,6 @@ impl ScreenLayout {
     /// Where the panel is drawn, if it is.
     pub(crate) fn pane(&self, panel: Panel) -> Option<&Pane> {
         self.panes.iter().find(|p| p.panel == panel)
-    }
-
-    /// The rows above the lesson's panel, while that has instructions for the learner and they are enough for a window.
-    pub(crate) fn area_above_instructions(&self, model: Model) -> Option<Rect> {
-        let step = model.shared.script.as_ref()?.current_step()?;
-        let rows = self.pane(Panel::Lesson)?.area.y - self.header.y;
-        (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect {
-            height: rows,
-            ..self.header
-        })
     }
 }
 
@@ -101,6 +91,12 @@ pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout 
         terminal_rows: body.height.saturating_sub(1),
     };
     allocator.lay_out_body(body);
+    if view.prompt().is_some() && !allocator.is_placed(Panel::Console) {
+        let (above, prompt) = split_rows(body, body.height.saturating_sub(PROMPT_HEIGHT));
+        allocator.panes.clear();
+        allocator.lay_out_body(above);
+        allocator.place_panel(Panel::Console, prompt);
+    }
 
     let timeline = line(area.height.saturating_sub(2));
     let hints = line(area.height.saturating_sub(1));
@@ -164,8 +160,8 @@ impl PaneAllocator<'_> {
             let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
             let rest = self.place_summary(body);
             self.place_panel(panel, rest);
-        } else if self.shows_shell(body) {
-            self.lay_out_with_shell(body);
+        } else if self.shows_console(body) {
+            self.lay_out_with_console(body);
         } else if has_lesson {
             self.lay_out_lesson(body);
         } else if self.model.shared.script.is_some() {

@@ -12,7 +12,7 @@ use crate::input::keys::Key;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
-use crate::widgets::{self, draw_window_frame};
+use crate::widgets::draw_text_window;
 use crate::windows::cursor::try_scroll_from_bottom;
 
 #[derive(Debug, Default)]
@@ -32,20 +32,23 @@ impl Window for ClientWindow {
         let title = log
             .client()
             .map_or("A client".to_owned(), |client| format!("Client {client}"));
-        let size = (86, buf.area.height.saturating_sub(4));
-        let inner = draw_window_frame(buf, size, &title, "↑↓ scroll   Esc closes", theme);
+        draw_text_window(
+            buf,
+            (86, &title, "↑↓ scroll   Esc closes"),
+            usize::MAX,
+            theme,
+            |width| {
+                let count = log.exchanges().len();
+                if count == 0 {
+                    return vec![Line::styled("It has sent nothing yet.", theme.dim)];
+                }
 
-        let count = log.exchanges().len();
-        if count == 0 {
-            return widgets::draw_placeholder(buf, inner, "It has sent nothing yet.", theme);
-        }
-
-        let shown_count = count - self.scrolled_back.min(count - 1);
-        let lines = log
-            .exchanges()
-            .take(shown_count)
-            .flat_map(|exchange| exchange_lines(exchange, usize::from(inner.width), theme));
-        widgets::draw_scrolled_text(buf, inner, lines.collect(), usize::MAX);
+                let shown = log.exchanges().take(count - self.scrolled_back.min(count - 1));
+                shown
+                    .flat_map(|exchange| exchange_lines(exchange, width, theme))
+                    .collect()
+            },
+        );
     }
 
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {

@@ -2,6 +2,7 @@
 
 use completions::completions;
 use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::Span;
 use replab_model::cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
@@ -10,10 +11,11 @@ use replab_model::commands::routing::group_named_by;
 use replab_model::{Lab, Model};
 
 use crate::input::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
+use crate::panels::console;
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
-use crate::widgets::{self, Cell, draw_window_frame};
+use crate::widgets::{self, Cell};
 use crate::windows::input_line::InputLine;
 
 mod completions;
@@ -36,12 +38,13 @@ impl CommandWindow {
         }
     }
 
-    /// Offers a query to watch, or the end of the current watch.
+    /// Offers to watch the SQL console's last query. If that is being watched already, it offers the end of the watch.
     pub fn for_watch(model: Model) -> Self {
-        let argument = if model.shared.watch.is_some() {
-            "off"
-        } else {
-            WATCH_EXAMPLE
+        let watched = model.shared.watch.as_ref().map(|watch| watch.query.as_str());
+        let argument = match model.shared.last_query_of_user() {
+            Some(query) if Some(query) != watched => query,
+            _ if watched.is_some() => "off",
+            _ => WATCH_EXAMPLE,
         };
         Self::with_text(format!("watch {argument}"))
     }
@@ -79,30 +82,25 @@ impl CommandWindow {
     }
 }
 
-impl Window for CommandWindow {
-    fn name(&self) -> &'static str {
-        "the prompt"
-    }
-
-    fn group(&self, lab: &Lab) -> Option<usize> {
-        group_named_by(lab, &self.input.text().parse().ok()?)
-    }
-
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+impl CommandWindow {
+    /// Draws the prompt in the last row, and above it whether the command can run, and its completions.
+    pub(crate) fn render(&self, buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+        let model = lab.group_at(self.group(lab).unwrap_or(view.group));
         let theme = &view.theme;
-        let foot = "Tab completes   ↑ earlier   ↓ select   Enter runs   Esc closes";
-        let inner = draw_window_frame(buf, (88, 18), "Command", foot, theme);
-        self.input.draw(buf, inner, ": ", theme);
+        let inner = console::draw_title(buf, area, "Command".to_owned(), true, theme);
+        self.input.draw(buf, widgets::last_row(inner), ": ", theme);
 
         let list = completions(model, self.input.text());
         let feedback = validation_message(self.input.text(), !list.is_empty(), model, theme);
-        let rest = widgets::lines(
-            buf,
-            widgets::skip_top_rows(inner, 1),
-            prose::wrap_spans(&[feedback], inner.width.into(), 2),
-        );
+        let mut above = widgets::top_rows(inner, inner.height.saturating_sub(1));
+        let mut lines = feedback.map_or_default(|feedback| prose::wrap_spans(&[feedback], inner.width.into(), 2));
+        lines.truncate(above.height.into());
+        let feedback_rows = lines.len() as u16;
+        widgets::draw_at_bottom(buf, above, lines);
+        above.height -= feedback_rows;
 
-        let area = widgets::skip_top_rows(rest, 1);
+        let unused_rows = usize::from(above.height).saturating_sub(list.len());
+        let area = widgets::skip_top_rows(above, unused_rows as u16);
         let first = self.selected.map_or(0, |p| (p + 1).saturating_sub(area.height.into()));
         let widest = list
             .iter()
@@ -119,6 +117,30 @@ impl Window for CommandWindow {
             widgets::draw_list_row(buf, row, self.selected == Some(i), &cells, theme);
         }
     }
+
+    pub(crate) fn key_hints() -> Vec<(&'static str, String)> {
+        let hints = [
+            ("Enter", "runs"),
+            ("Esc", "closes"),
+            ("Tab", "completes"),
+            ("↑", "earlier"),
+            ("↓", "select"),
+        ];
+        hints.map(|(key, label)| (key, label.to_owned())).into()
+    }
+}
+
+impl Window for CommandWindow {
+    fn name(&self) -> &'static str {
+        "the prompt"
+    }
+
+    fn group(&self, lab: &Lab) -> Option<usize> {
+        group_named_by(lab, &self.input.text().parse().ok()?)
+    }
+
+    /// The console draws it.
+    fn draw(&self, _: &mut Buffer, _: Model, _: &View) {}
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let list = completions(model, self.input.text());
@@ -157,27 +179,20 @@ impl Window for CommandWindow {
         WindowOutcome::Stay(None)
     }
 
-    fn stays_above_lesson(&self) -> bool {
-        true
-    }
-
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }
 }
 
-/// The line below the prompt: whether the text is a command, and whether that can run now.
-fn validation_message(text: &str, has_completions: bool, model: Model, theme: &Theme) -> Span<'static> {
-    if text.trim().is_empty() {
-        return span!("{}", ParseCommandError::Empty);
-    }
-
-    match text.parse::<Command>() {
-        Err(ParseCommandError::Verb { .. }) if has_completions => Span::raw("Tab completes"),
+/// The line above the prompt: whether the text is a command, and whether that can run now. None while the completions say
+/// enough.
+fn validation_message(text: &str, has_completions: bool, model: Model, theme: &Theme) -> Option<Span<'static>> {
+    Some(match text.parse::<Command>() {
+        Err(ParseCommandError::Empty | ParseCommandError::Verb { .. }) if has_completions => return None,
         Err(why) => span!("{why}"),
         Ok(command) => match check_admission(model, &command) {
             Ok(()) => Span::styled("✔ Enter runs it", theme.good),
             Err(why) => span!(theme.warn; "▲ not now: {why}"),
         },
-    }
+    })
 }

@@ -10,7 +10,7 @@ use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
 use replab_model::commands::routing::group_named_by;
 use replab_model::lessons::script::{Bookmark, Script, Step};
-use replab_model::{Lab, LabStage, Model};
+use replab_model::{Lab, LabStage, Model, Node};
 
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::saved_progress::describe_resuming;
@@ -265,8 +265,8 @@ fn can_keep_servers(model: Model) -> bool {
     model.shared.stage == LabStage::Live && model.patroni.is_none()
 }
 
-/// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one. If a
-/// lesson asks for that promotion, the warning would only answer its question.
+/// Whether to ask first: for what can't be undone, for the promotion of a standby that is behind another one, and for a
+/// failover from a primary that is working. If a lesson asks for such a command, the warning would only answer its question.
 fn needs_confirmation(model: Model, command: &Command) -> bool {
     let is_behind = |node| {
         model
@@ -274,7 +274,11 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
             .iter()
             .any(|(_, lead_bytes)| *lead_bytes > NEGLIGIBLE_WAL_BYTES)
     };
-    let is_risky_promotion = command.promoted_standby().is_some_and(is_behind);
+    let kills_working_primary = command.is_failover()
+        && model.patroni.is_none()
+        && model.waiting_election().is_none()
+        && model.primary_node().is_some_and(Node::accepts_writes);
+    let is_risky_promotion = command.promoted_standby().is_some_and(is_behind) || kills_working_primary;
     command.facts().needs_confirmation || (is_risky_promotion && !is_asked_for(model, command))
 }
 

@@ -62,12 +62,14 @@ impl Window for ContentsWindow {
         let theme = &view.theme;
         let Some(script) = &model.shared.script else { return };
         let foot = "↑↓ select   Enter goes there   Esc closes";
-        let size = (100, buf.area.height.saturating_sub(4));
+        let rows = rows(script);
+        // The frame and the summary take four rows.
+        let height = (rows.len() + 4).min(buf.area.height.saturating_sub(4).into());
+        let size = (100, height as u16);
         let inner = draw_window_frame(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
         widgets::line(buf, inner, progress_summary(script, usize::from(inner.width), theme));
 
         let body = widgets::skip_top_rows(inner, 2);
-        let rows = rows(script);
         let cursor = self
             .selected
             .unwrap_or(script.current_index())

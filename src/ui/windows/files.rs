@@ -13,7 +13,7 @@ use crate::input::keys::{Intent, Key};
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
-use crate::widgets::{self, draw_window_frame};
+use crate::widgets::draw_text_window;
 use crate::windows::cursor::{node_at_offset, scroll_from_top};
 
 #[derive(Debug)]
@@ -70,28 +70,14 @@ impl Window for FilesWindow {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
         let title = format!("Files of {node}: what differs from the defaults");
-        let inner = draw_window_frame(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
-        let Some((at, files)) = model.node(node).and_then(|node| node.files.as_ref()) else {
-            return widgets::draw_placeholder(
-                buf,
-                inner,
-                &format!("{node} hasn't been queried yet, or isn't responding."),
-                theme,
-            );
-        };
-
-        widgets::line(
-            buf,
-            inner,
-            Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim),
-        );
-
-        widgets::draw_scrolled_text(
-            buf,
-            widgets::skip_top_rows(inner, 2),
-            config_file_lines(files, usize::from(inner.width), theme),
-            self.scroll,
-        );
+        draw_text_window(buf, (100, &title, foot), self.scroll, theme, |width| {
+            let Some((at, files)) = model.node(node).and_then(|node| node.files.as_ref()) else {
+                let text = format!("{node} hasn't been queried yet, or isn't responding.");
+                return prose::wrap(&text, theme.dim, width);
+            };
+            let age = Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim);
+            [vec![age, Line::default()], config_file_lines(files, width, theme)].concat()
+        });
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {

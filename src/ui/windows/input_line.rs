@@ -12,6 +12,8 @@ use crate::text::prose;
 use crate::theme::Theme;
 use crate::widgets;
 
+pub const MAX_INSERTED_CHARS: usize = 10_000;
+
 /// A line of text being typed.
 #[derive(Clone, Debug, Default)]
 pub struct InputLine(Input);
@@ -41,9 +43,9 @@ impl InputLine {
         text.split_at(cursor.map_or(text.len(), |(at, _)| at))
     }
 
-    /// Inserts at most 10,000 characters; control characters become blanks.
+    /// Inserts at most [`MAX_INSERTED_CHARS`]; control characters become blanks.
     pub fn insert(&mut self, text: &str) {
-        let inserted: String = text.chars().take(10_000).collect();
+        let inserted: String = text.chars().take(MAX_INSERTED_CHARS).collect();
         let (before, after) = self.split_at_cursor();
         let start = format!("{before}{}", inserted.replace(char::is_control, " "));
         self.0 = Input::new(format!("{start}{after}")).with_cursor(start.chars().count());

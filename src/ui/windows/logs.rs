@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::{LogEntry, Model, NodeName};
+use replab_model::{LogEntry, Model, Node, NodeName};
 
 use crate::input::keys::Key;
 use crate::text::{metrics, prose};
@@ -34,6 +34,33 @@ impl LogsWindow {
             scrolled_back: 0,
         }
     }
+
+    /// The newest matching lines that fit. A long entry takes several.
+    fn last_lines(&self, node: &Node, (width, height): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
+        let query = self.filter.text().to_lowercase();
+        let contains_query = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
+        let matches = |l: &&LogEntry| contains_query(&l.line.text) || contains_query(&l.line.severity);
+        let total = node.logs.iter().filter(matches).count();
+        if total == 0 {
+            let text = if node.logs.is_empty() {
+                "It has logged nothing yet."
+            } else {
+                "No line matches."
+            };
+            return vec![Line::styled(text, theme.dim)];
+        }
+
+        let newest = node
+            .logs
+            .iter()
+            .rev()
+            .filter(matches)
+            .skip(self.scrolled_back.min(total - 1));
+        let rows = newest.flat_map(|logged| log_entry_lines(logged, width, theme).into_iter().rev());
+        let mut lines: Vec<Line> = rows.take(height).collect();
+        lines.reverse();
+        lines
+    }
 }
 
 impl Window for LogsWindow {
@@ -46,50 +73,31 @@ impl Window for LogsWindow {
         let filter = &self.filter;
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other node   / filter   Esc closes";
-        let size = (buf.area.width.saturating_sub(4), buf.area.height.saturating_sub(4));
-        let inner = draw_window_frame(buf, size, &format!("Log of {name}"), foot, theme);
         let Some(node) = model.node(name) else { return };
+        let has_filter_row = self.typing || !filter.text().is_empty();
+        let filter_rows = u16::from(has_filter_row);
+        let (max_width, max_height) = (buf.area.width.saturating_sub(4), buf.area.height.saturating_sub(4));
+
+        // The frame takes two rows, and with its margins four columns.
+        let text_size = (
+            max_width.saturating_sub(4).into(),
+            max_height.saturating_sub(2 + filter_rows).into(),
+        );
+        let lines = self.last_lines(node, text_size, theme);
+        // The window keeps its size while the filter is being typed.
+        let height = if self.typing {
+            max_height
+        } else {
+            lines.len() as u16 + filter_rows + 2
+        };
+        let inner = draw_window_frame(buf, (max_width, height), &format!("Log of {name}"), foot, theme);
 
         if self.typing {
             filter.draw(buf, inner, "/", theme);
-        } else if !filter.text().is_empty() {
+        } else if has_filter_row {
             widgets::line(buf, inner, Line::styled(format!("/{}", filter.text()), theme.key));
         }
-
-        let has_filter_row = self.typing || !filter.text().is_empty();
-        let body = if has_filter_row {
-            widgets::skip_top_rows(inner, 1)
-        } else {
-            inner
-        };
-
-        let query = filter.text().to_lowercase();
-        let contains_query = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
-        let matches = |l: &&LogEntry| contains_query(&l.line.text) || contains_query(&l.line.severity);
-        let total = node.logs.iter().filter(matches).count();
-        if total == 0 {
-            let text = if node.logs.is_empty() {
-                "It has logged nothing yet."
-            } else {
-                "No line matches."
-            };
-            return widgets::draw_placeholder(buf, body, text, theme);
-        }
-
-        // From the newest back until the window is full: a long line takes several rows.
-        let newest = node
-            .logs
-            .iter()
-            .rev()
-            .filter(matches)
-            .skip(self.scrolled_back.min(total - 1));
-        let rows = newest.flat_map(|logged| {
-            log_entry_lines(logged, usize::from(body.width), theme)
-                .into_iter()
-                .rev()
-        });
-        let rows: Vec<Line> = rows.take(usize::from(body.height)).collect();
-        widgets::lines(buf, body, rows.into_iter().rev());
+        widgets::lines(buf, widgets::skip_top_rows(inner, filter_rows), lines);
     }
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {

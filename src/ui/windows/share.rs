@@ -14,7 +14,7 @@ use crate::text::large_text::{LETTER, draw_large_letters};
 use crate::text::prose;
 use crate::theme::Glyphs;
 use crate::view::{View, Window, WindowOutcome};
-use crate::widgets::{self, draw_window_frame, skip_top_rows};
+use crate::widgets::{self, draw_text_window, draw_window_frame, skip_top_rows};
 use crate::windows::cursor::scroll_from_top;
 
 /// Cameras want black on white, whatever the theme is.
@@ -44,19 +44,16 @@ impl Window for ShareWindow {
             Some(audience) => format!("{} · {}", audience.url, audience.attendance_summary()),
             None => "Not shared".to_owned(),
         };
-        let inner = draw_window_frame(buf, (100, 26), &title, &foot, &view.theme);
-
         match &view.audience {
-            Some(audience) if self.shows_list => {
-                widgets::draw_scrolled_text(
-                    buf,
-                    inner,
-                    class_overview_lines(audience, inner.width.into()),
-                    self.scroll,
-                );
+            Some(audience) if !self.shows_list => {
+                let inner = draw_window_frame(buf, (100, 26), &title, &foot, &view.theme);
+                draw_url_and_qr_code(buf, inner, audience, view);
             }
-            Some(audience) => draw_url_and_qr_code(buf, inner, audience, view),
-            None => {}
+            audience => draw_text_window(buf, (100, &title, &foot), self.scroll, &view.theme, |width| {
+                audience
+                    .as_ref()
+                    .map_or_default(|audience| class_overview_lines(audience, width))
+            }),
         }
     }
 

@@ -8,8 +8,9 @@ use replab_model::{ExactStep, Model};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::{metrics, prose};
+use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
-use crate::widgets::{self, draw_window_frame};
+use crate::widgets::{self, draw_text_window};
 use crate::windows::cursor::scroll_from_top;
 
 #[derive(Debug)]
@@ -29,40 +30,11 @@ impl StepsWindow {
         Self { entry, scroll: 0 }
     }
 
-    /// Copies the steps, or the entry itself where there are none.
-    pub(crate) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
-        let (n, entry) = model.visible_journal_entry(self.entry)?;
-        let (text, how) = match model.shared.journal.steps_of_entry(n) {
-            [] => (entry.text.clone(), ""),
-            steps if model.shared.can_show_steps_as_shell() => {
-                (format_as_shell_script(steps, &model.shared.lab), ", as shell commands")
-            }
-            steps => (join_steps(steps, "\n"), ""),
-        };
-        Some(view.copy_to_clipboard(text, how))
-    }
-}
-
-impl Window for StepsWindow {
-    fn name(&self) -> &'static str {
-        "the steps of an action"
-    }
-
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let theme = &view.theme;
-        let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
-        let inner = draw_window_frame(
-            buf,
-            (100, buf.area.height.saturating_sub(6)),
-            "What was done",
-            foot,
-            theme,
-        );
+    fn lines(&self, model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let Some((n, entry)) = model.visible_journal_entry(self.entry) else {
-            return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", theme);
+            return vec![Line::styled("Nothing has happened yet.", theme.dim)];
         };
 
-        let width = usize::from(inner.width);
         let head = format!("{}  {}", metrics::format_lab_time(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(
@@ -89,8 +61,33 @@ impl Window for StepsWindow {
             lines.push(Line::default());
             lines.extend(prose::wrap(manual_steps_note(steps, model), theme.dim, width));
         }
+        lines
+    }
 
-        widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
+    /// Copies the steps, or the entry itself where there are none.
+    pub(crate) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
+        let (n, entry) = model.visible_journal_entry(self.entry)?;
+        let (text, how) = match model.shared.journal.steps_of_entry(n) {
+            [] => (entry.text.clone(), ""),
+            steps if model.shared.can_show_steps_as_shell() => {
+                (format_as_shell_script(steps, &model.shared.lab), ", as shell commands")
+            }
+            steps => (join_steps(steps, "\n"), ""),
+        };
+        Some(view.copy_to_clipboard(text, how))
+    }
+}
+
+impl Window for StepsWindow {
+    fn name(&self) -> &'static str {
+        "the steps of an action"
+    }
+
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+        let theme = &view.theme;
+        let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
+        let frame = (100, "What was done", foot);
+        draw_text_window(buf, frame, self.scroll, theme, |width| self.lines(model, width, theme));
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
@@ -117,7 +114,7 @@ impl Window for StepsWindow {
 /// How the steps compare with what the user would do by hand.
 fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
-        "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
+        "The lab did this in its own way. Between real servers, the commands in parentheses do the same."
     } else if model.shared.can_show_steps_as_shell() {
         "These are the exact steps. The lab uses the Docker API. y copies SQL and Docker calls as shell commands, \
          and the rest as comments."

@@ -14,7 +14,7 @@ use crate::input::keys::{Intent, Key};
 use crate::text::{command_lines, prose};
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
-use crate::widgets::{self, draw_window_frame};
+use crate::widgets::draw_text_window;
 use crate::windows::cursor::scroll_from_top;
 
 const MAX_WIDTH: u16 = 110;
@@ -112,14 +112,12 @@ impl Window for WhyWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let foot = "↑↓ scroll   y copies the commands   Esc closes";
-        // The frame takes two rows, and with its margins at most eight columns.
-        let text_width = MAX_WIDTH.min(buf.area.width).saturating_sub(8);
-        let rows = self.lines(model, view, usize::from(text_width)).len() + 2;
-        let height = u16::try_from(rows).unwrap_or(u16::MAX);
-        let size = (MAX_WIDTH, height.min(buf.area.height.saturating_sub(4)));
-        let inner = draw_window_frame(buf, size, "Why", foot, &view.theme);
-        let lines = self.lines(model, view, usize::from(inner.width));
-        widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
+        let lines = |width| {
+            let mut lines = self.lines(model, view, width);
+            lines.pop_if(|last| last.spans.is_empty());
+            lines
+        };
+        draw_text_window(buf, (MAX_WIDTH, "Why", foot), self.scroll, &view.theme, lines);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {

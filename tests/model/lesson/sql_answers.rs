@@ -101,7 +101,7 @@ fn the_learners_own_statement_is_shown_like_the_labs() {
 }
 
 #[test]
-fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
+fn sql_console_keeps_the_users_result_while_the_lesson_polls() {
     let mut lab = Lab::live(&format!("[[step]]\nsay = \"Try it\"\n{ITEMS}"), true);
     lab.msg(Msg::Command(
         "sql p SELECT 'mine'".parse().unwrap(),
@@ -113,7 +113,10 @@ fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
     let mut view = view();
     press(&mut view, &lab.model, Key::Char('i'));
     let drawn = picture(&lab.model, &view, (80, 24));
-    assert!(drawn.contains("┃ my own row"), "{drawn}");
+    assert!(
+        drawn.contains("\nmy own row") && !drawn.contains("\nthe lesson's row"),
+        "{drawn}"
+    );
 }
 
 #[test]

@@ -251,6 +251,7 @@ fn rewound(lab: &mut Lab, node: &str) {
         source: lab.model.first_group().primary.clone().unwrap(),
         fork: None,
         end: None,
+        discarded_transactions: None,
         discarded_rows: Err("not counted".into()),
     };
     lab.done(id, Ok(OpOutput::Rejoined(how)));

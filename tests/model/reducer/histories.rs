@@ -31,6 +31,7 @@ fn rejoined(lab: &mut Lab, node: &str, source: &str, route: RejoinedBy) {
         source: name(source),
         fork: None,
         end: None,
+        discarded_transactions: None,
         discarded_rows: Ok(WriteIds::new()),
     };
     lab.command(&format!("rejoin {node}"));
@@ -104,6 +105,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
         source: name("s2"),
         fork: None,
         end: None,
+        discarded_transactions: None,
         discarded_rows: Ok(WriteIds::new()),
     };
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));

@@ -5,8 +5,7 @@ use replab_model::Lsn;
 use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
-use replab_model::cluster::network::links::{DirectionTraffic, LinkEnd, Traffic};
-use replab_model::cluster::nodes::sample::{Observation, Sample};
+use replab_model::cluster::nodes::sample::Sample;
 use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
 use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 use replab_model::vocabulary::ids::OpId;
@@ -91,6 +90,7 @@ fn wal_without_writer_rows_is_reported() {
             Ok(OpOutput::Rejoined(Rejoined {
                 method: route,
                 source,
+                discarded_transactions: None,
                 discarded_rows,
                 fallback_reason: None,
                 fork,
@@ -102,10 +102,9 @@ fn wal_without_writer_rows_is_reported() {
     assert_snapshot!(journals());
 }
 
-/// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far
-/// as it is known.
+/// The ledger knows nothing of what other programs wrote, so `verify` reports the transactions in the old primary's WAL.
 #[test]
-fn wal_left_by_failover_is_reported_with_external_writers() {
+fn transactions_left_by_a_failover_are_reported() {
     let verified = |lab: &mut Lab| {
         let rows = NodeReading::Rows {
             present: WriteIds::new(),
@@ -120,24 +119,13 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         *lab.tones(&result_of("verify")).last().unwrap()
     };
 
-    let wrote = |programs| Traffic {
-        from: LinkEnd::Client,
-        to: LinkEnd::Node(name("p")),
-        up: DirectionTraffic::default(),
-        down: DirectionTraffic::default(),
-        round_trips: 9,
-        open: 0,
-        waiting: 0,
-        external: programs,
-    };
-
-    let fails_over = |at: u64, programs| {
+    let fails_over = |own_rows| {
         let mut lab = Lab::with(None);
-        lab.msg(Msg::Observed(Observation::Traffic(vec![wrote(programs)])));
+        lab.own_rows.insert(name("p"), own_rows);
         lab.observe(
             "p",
             Sample {
-                wal: Lsn(at),
+                wal: Lsn(100 + 48 * 1024),
                 ..primary("", &[], 0)
             },
         );
@@ -151,22 +139,19 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         lab
     };
 
-    for (at, programs, tone) in [
-        (100 + 48 * 1024, true, Tone::Warn),
-        (100, true, Tone::Good),
-        (100 + 48 * 1024, false, Tone::Good),
-    ] {
-        assert_eq!(verified(&mut fails_over(at, programs)), tone);
+    for (own_rows, tone) in [(Some(70), Tone::Warn), (Some(0), Tone::Good), (None, Tone::Warn)] {
+        assert_eq!(verified(&mut fails_over(own_rows)), tone, "{own_rows:?}");
     }
 
-    // Where p is read, its end is known.
-    let mut lab = fails_over(100 + 48 * 1024, true);
+    // They stay lost when p is rewound.
+    let mut lab = fails_over(Some(70));
     let fork = Some(Lsn(100));
     let end = Some(Lsn(100 + 50 * 1024));
     lab.command("rejoin p");
     let how = Rejoined {
         method: RejoinedBy::Rewound,
         source: name("s1"),
+        discarded_transactions: None,
         discarded_rows: Ok(WriteIds::new()),
         fallback_reason: None,
         fork,
@@ -227,6 +212,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
         Ok(OpOutput::Rejoined(Rejoined {
             method: route,
             source,
+            discarded_transactions: None,
             discarded_rows,
             fallback_reason: None,
             fork: None,

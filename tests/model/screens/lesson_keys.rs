@@ -156,7 +156,7 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
     shell.process_output(b"s1$ ");
     view.shell.screens.push(shell);
     view.enter_shell(name("s1"));
-    view.leave_shell();
+    view.leave_console();
 
     let pointing = picture(
         &at_step("06", |step| {
@@ -175,13 +175,13 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
 }
 
 #[test]
-fn the_sql_window_leaves_the_statement_visible() {
+fn the_sql_console_leaves_the_statement_visible() {
     let lab = at_turn("01", "SELECT words");
     let mut view = View { size: SMALL, ..view() };
     press(&mut view, &lab, Key::Char('i'));
     let drawn = picture(&lab, &view, SMALL);
     assert!(
-        !view.windows.is_empty() && flatten(&drawn).contains("SELECT words FROM greeting"),
+        view.has_sql_keys() && flatten(&drawn).contains("SELECT words FROM greeting"),
         "{drawn}"
     );
 }

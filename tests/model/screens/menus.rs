@@ -17,7 +17,6 @@ use replab_ui::windows::input_line::InputLine;
 use replab_ui::windows::link::LinkWindow;
 use replab_ui::windows::logs::LogsWindow;
 use replab_ui::windows::rule::RuleWindow;
-use replab_ui::windows::sql::SqlWindow;
 use replab_ui::windows::steps::StepsWindow;
 use replab_ui::windows::writer::WriterWindow;
 
@@ -73,7 +72,6 @@ fn the_list_of_steps_leads_to_each() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "it is a list of cases")]
 fn windows() {
     let model = crate::support::models::frozen();
     both("help", &model, &with(HelpWindow::new(TABLE)));
@@ -181,14 +179,6 @@ fn windows() {
         scrolled_back: 0,
     };
     both("logs", &crate::support::models::with_logs(model.clone()), &with(logs));
-    both(
-        "sql",
-        &model,
-        &with(SqlWindow {
-            input: InputLine::with_text("SELECT 1"),
-            ..SqlWindow::new(name("s2"))
-        }),
-    );
 }
 
 #[test]

@@ -87,7 +87,12 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
         (models::busy(), " B heal all  z resume s2 ", "z", "replay resume s2"),
         (models::killed(), " O failover ", "O", "failover"),
         (orphaned(), " F repoint s2 ", "F\n", "follow s2 s1"),
-        (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
+        (
+            models::promoted(),
+            " j rejoin p, losing writes  Y how to save them ",
+            "jy",
+            "rejoin p",
+        ),
     ];
 
     for (lab, start, keys, expected) in cases {

@@ -49,7 +49,7 @@ fn shell_prompt_is_visible_at_every_size() {
                     .all(|part| drawn.contains(part)),
                 "{drawn}"
             );
-            view.leave_shell();
+            view.leave_console();
             let drawn = picture(&lab, &view, size);
             assert!(drawn.contains("s1$") && !drawn.contains("Ctrl-]"), "{drawn}");
         }

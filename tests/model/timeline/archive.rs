@@ -252,7 +252,7 @@ fn lab_without_an_archive_has_no_such_lanes() {
     assert!(
         ["archive", "backups", "restores"]
             .iter()
-            .all(|field| !json.contains(field)),
+            .all(|field| !json.contains(&format!("\"{field}\""))),
         "{json}"
     );
 }

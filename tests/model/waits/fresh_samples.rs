@@ -130,6 +130,7 @@ fn rejoined_node_is_not_rejoined_twice() {
         source: name("s1"),
         fork: None,
         end: None,
+        discarded_transactions: None,
         discarded_rows: Ok(WriteIds::new()),
     };
     lab.complete_last(OpOutput::Rejoined(back));

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use replab_model::Lab;
+use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::diagnosis::explanation::Diagnosis;
@@ -31,7 +32,8 @@ enum Means {
     Shell,
 }
 
-/// Declares two tests for each mistake, one for each means. `write N` writes rows that must survive, and `advises TEXT`
+/// Declares two tests for each mistake, one for each means. `write N` writes rows that must survive on every node.
+/// `lose N on NODE` inserts rows that the repair discards, so they must end up in a dump on that node. `advises TEXT`
 /// waits until the lab has read a stopped server's directory, and so advises a command with that text.
 macro_rules! cases {
     ($($in_lab:ident, $in_shell:ident $([$($tiers:tt)*])?: $steps:expr;)*) => {
@@ -47,12 +49,12 @@ macro_rules! cases {
 
 cases! {
     restored_primary, restored_primary_by_hand [as_processes: Short, in_docker_18: Extended]:
-        &[TAKE_BACKUP, "write 30", PUT_BACK, "start p"];
+        &[TAKE_BACKUP, "lose 30 on s1", PUT_BACK, "start p"];
     cold_copy_over_the_primary, cold_copy_over_the_primary_by_hand:
-        &[TAKE_COLD_COPY, "write 30", PUT_BACK, "start p"];
+        &[TAKE_COLD_COPY, "lose 30 on s1", PUT_BACK, "start p"];
     accidental_promotion, accidental_promotion_by_hand: &["target p", PROMOTE, "write 30", "target primary"];
-    hasty_failover, hasty_failover_by_hand: &["cut p | s1 s2", "write 30", "kill p", "failover", "heal"];
-    wrong_standby_promoted, wrong_standby_promoted_by_hand: &["stop s1", "write 30", "kill p", "start s1", "promote s1"];
+    hasty_failover, hasty_failover_by_hand: &["cut p | s1 s2", "lose 30 on p", "kill p", "failover", "heal"];
+    wrong_standby_promoted, wrong_standby_promoted_by_hand: &["stop s1", "lose 30 on s2", "kill p", "start s1", "promote s1"];
     rewound_and_stopped, rewound_and_stopped_by_hand [in_docker_18: Extended]:
         &["kill p", PROMOTE, "write 30", &format!("{REWIND} -R"), "advises rejoin p rebuild"];
     rewound_without_signal, rewound_without_signal_by_hand: &["kill p", PROMOTE, "write 30", REWIND, "advises rejoin p rebuild"];
@@ -87,7 +89,18 @@ everywhere! { WriterPlan::default();
 
 async fn check(mut harness: Harness, mistake: &[&str], means: Means) {
     let mut written = 0;
+    let mut dump = None;
     for step in mistake {
+        if let Some((count, node)) = step.strip_prefix("lose ").and_then(|rest| rest.split_once(" on ")) {
+            let create = format!("CREATE TABLE public.mine AS SELECT 'only here' FROM generate_series(1, {count})");
+            harness.psql("p", &create).await;
+            let has_table = "SELECT to_regclass('public.mine') IS NOT NULL";
+            harness.until_psql(node, has_table, "t").await;
+            dump = Some(format!(
+                "shell {node} test $(cat ~/dump.* | grep -c '^only here') -ge {count}"
+            ));
+            continue;
+        }
         if let Some(text) = step.strip_prefix("advises ") {
             until_advised(&mut harness, text).await;
             continue;
@@ -101,6 +114,9 @@ async fn check(mut harness: Harness, mistake: &[&str], means: Means) {
     }
 
     follow_advice(&mut harness, means).await;
+    if let Some(check) = dump {
+        harness.command(&check).await;
+    }
     for node in NODES {
         harness.until_psql(node, COUNT, &written.to_string()).await;
         assert_eq!(harness.psql(node, "SHOW cluster_name").await, node);
@@ -195,22 +211,15 @@ async fn restored_primary_gets_the_finding_and_both_repairs(mut harness: Harness
     play(&mut harness, run(&[PUT_BACK, "cut p | s1 s2", "start p"])).await;
     let offers_both = |lab: &Lab| {
         let found = problems(lab, "p").pop()?;
-        (commands_of(&found) == ["failover", "heal"]).then_some(found)
+        (commands_of(&found)[1] == "failover").then_some(found)
     };
     let diagnosis = harness.until_lab("both repairs", offers_both).await;
     assert_eq!(diagnosis.state, Symptom::WentBack.word());
     harness
         .until_true("the state", |model| matches!(model.situation(), Situation::WentBack(_)))
         .await;
-    assert_eq!(harness.model().advice()[0].to_string(), "failover");
-
-    // A count shows that the primary has gained more than it has lost.
-    until_more_writes(&mut harness, "p", 150).await;
-    harness.command("verify").await;
-    let diagnosis = problems(&harness.session.lab, "p").remove(0);
-    assert_eq!(commands_of(&diagnosis)[1], "failover");
-    let lost = harness.model().verification.as_ref().unwrap().lost;
-    assert!(diagnosis.explanation.contains(&format!(" {lost} ")), "{diagnosis:?}");
+    // The restore may have been intended, so nothing leads with undoing it.
+    assert!(!harness.model().advice().iter().any(Command::is_failover));
 
     follow_advice(&mut harness, Means::Lab).await;
     assert_eq!(harness.model().primary, Some(name("p")));
@@ -242,6 +251,10 @@ async fn overwritten_standby_is_dumped_and_not_promoted(mut harness: Harness) {
     let has_one_repair = |lab: &Lab| problems(lab, "p").pop().filter(|found| found.other_repair.is_none());
     let diagnosis = harness.until_lab("one repair", has_one_repair).await;
     assert_eq!(diagnosis.state, Symptom::WentBack.word());
+    // A fix of s1's own would save a copy of its files, which doesn't start.
+    let of_standby = problems(&harness.session.lab, "s1");
+    let saves_rows = |found: &Diagnosis| found.fix.first().is_none_or(|line| line.script.contains("pg_dumpall"));
+    assert!(of_standby.iter().all(saves_rows), "{of_standby:?}");
 
     follow_advice(&mut harness, Means::Shell).await;
     assert_eq!(harness.model().primary, Some(name("p")));

@@ -1,77 +1,17 @@
 //! Two primaries, and two histories.
 
-use replab_model::Model;
 use replab_model::cluster::failover::lineage::RejoinedBy;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::ledger::count;
 
 use super::{
-    assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady,
-    wait_for_writes,
+    assert_refused, assert_rejoined, assert_standby_of, catch_up, last_rejoin, quiesce, steady, wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
 
 everywhere! { steady();
     two_primaries;
     two_histories_with_one_timeline_id;
-    missing_wal_includes_external_writes;
-}
-
-/// A program's commit that only the old primary had: how much WAL is missing, by the servers' own positions.
-async fn missing_wal_includes_external_writes(mut harness: Harness) {
-    for command in ["pause", "heartbeat off", "cut p | s1 s2"] {
-        harness.command(command).await;
-    }
-
-    quiesce(&mut harness).await;
-    let position = "SELECT pg_current_wal_lsn()";
-    let before = harness.psql("p", position).await;
-    harness
-        .psql("p", "CREATE TABLE mine AS SELECT generate_series(1, 1000) AS i")
-        .await;
-    let after = harness.psql("p", position).await;
-    let wrote = harness
-        .psql("p", &format!("SELECT pg_wal_lsn_diff('{after}', '{before}')"))
-        .await;
-    let seen = |m: Model| m.node(&name("p")).and_then(|node| Some(node.sample.as_ref()?.wal));
-    // The sample that `kill` takes may be too late on a busy machine.
-    let end = after.parse().unwrap();
-    harness
-        .until_true("a sample with the commit", |m| seen(m) >= Some(end))
-        .await;
-    harness.command("kill p").await;
-    harness.command("promote s1").await;
-    let fork = fork_in(
-        &harness
-            .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
-            .await,
-    )
-    .unwrap();
-    let last = seen(harness.model()).unwrap();
-    let lacks = harness
-        .psql("s1", &format!("SELECT pg_wal_lsn_diff('{last}', '{fork}')"))
-        .await;
-    let missing = harness.model().missing_wal().unwrap();
-    assert_eq!(
-        (missing.by.as_str(), missing.bytes.to_string(), missing.is_exact),
-        ("p", lacks, false)
-    );
-    assert!(
-        missing.bytes >= wrote.parse().unwrap(),
-        "{missing:?}, and {wrote} of the program"
-    );
-
-    // Its end position is read before it rejoins.
-    harness.command("heal").await;
-    harness.command("rejoin p").await;
-    let all = harness.model().missing_wal().unwrap();
-    assert!(all.is_exact && all.bytes >= missing.bytes, "{all:?} {missing:?}");
-
-    // A standby that has everything takes over, and nothing is missing.
-    catch_up(&mut harness, "s1", "p").await;
-    harness.command("switchover p").await;
-    assert_eq!(harness.model().missing_wal(), None);
-    harness.close().await;
 }
 
 async fn two_primaries(mut harness: Harness) {

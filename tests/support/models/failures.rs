@@ -4,6 +4,7 @@
 
 use replab_model::cluster::failover::lost_writes::CountedLoss;
 use replab_model::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
+use replab_model::cluster::failover::transactions::TransactionCount;
 use replab_model::cluster::journal::EntryKind;
 
 use super::*;
@@ -183,6 +184,7 @@ fn record_promotion_of_s1(model: &mut Lab, fork: u64, seconds: f64) {
         outage_us: None,
         counted: None,
         missing_before: None,
+        is_beside_working_primary: false,
         acked_wal: group.ledger.acked_wal.clone(),
     });
 }
@@ -259,6 +261,17 @@ fn s1_promoted() -> Lab {
 /// The same when it was verified: 7 acknowledged writes had not come to s1, and p can't be asked.
 pub fn promoted() -> Lab {
     let mut model = s1_promoted();
+    // The counts are private, so they are filled in as a recording would have them.
+    let count = TransactionCount {
+        client_writes: 13,
+        ..TransactionCount::zero()
+    };
+    let counts = serde_json::json!({"pending": [], "reported": {}, "counts": [{
+        "node": "p", "timeline": 0, "from": Lsn(WAL), "wal": {"count": count, "end": Lsn(WAL + 1_400)},
+        "was_growing": false, "has_failed": false, "started_at": at(191.3), "took_ms": 20,
+    }]});
+    model.groups[0].wal_counts = serde_json::from_value(counts).unwrap();
+
     let tally = NodeTally {
         rows: ACKED - 7 + 2 + SINCE,
         present: ACKED - 7 + SINCE,

@@ -22,7 +22,7 @@ pub struct Segment {
 
 impl Segment {
     /// The number of the segment that contains this position.
-    pub(crate) fn number_at(position: Lsn) -> u64 {
+    pub fn number_at(position: Lsn) -> u64 {
         position.0 / SEGMENT_BYTES
     }
 

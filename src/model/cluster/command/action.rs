@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::cluster::command::{ArchiveAction, PatroniAction, PowerAction, RejoinMethod, Sql};
 use crate::cluster::failover::lineage;
+use crate::cluster::failover::wal_counts::WalWork;
 use crate::cluster::network::links::Links;
 use crate::cluster::network::regions::Regions;
 use crate::cluster::nodes::topology::Topology;
@@ -78,6 +79,7 @@ pub enum Action {
         histories: lineage::HistoryPair,
         /// The clients of this group: only their rows are counted.
         clients: RangeInclusive<u32>,
+        wal: WalWork,
     },
     Add {
         name: NodeName,
@@ -160,7 +162,7 @@ pub enum Action {
     Compare(ComparisonSubject, BenchTarget),
     /// Commits one transaction, and records its messages.
     Trace(TracePlan),
-    Verify(Vec<NodeName>),
+    Verify(Vec<NodeName>, WalWork),
     Sql {
         sql: Sql,
         /// Whether its session must be opened first.
@@ -169,6 +171,8 @@ pub enum Action {
         /// one.
         reports_session_end: bool,
         rights: SqlRights,
+        /// Whether a blocked commit is waited for as long as in a session, because the user is watching it.
+        is_watched: bool,
     },
 }
 

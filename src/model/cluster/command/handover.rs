@@ -83,6 +83,11 @@ impl Command {
             None
         }
     }
+
+    /// Whether it elects a standby to replace the primary.
+    pub fn is_failover(&self) -> bool {
+        matches!(self.split_group().1, Self::Handover(HandoverCommand::Failover { .. }))
+    }
 }
 
 fn parse_auto_failover(args: &str) -> Result<HandoverCommand, ArgumentError> {

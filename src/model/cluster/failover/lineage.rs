@@ -8,6 +8,7 @@ use std::iter::successors;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::work::ledger::WriteIds;
 use crate::vocabulary::terms::worded;
 use crate::{Group, Lsn, Node, NodeName};
@@ -335,6 +336,9 @@ pub struct Rejoined {
     pub end: Option<Lsn>,
     /// Rows that only it had, or why they could not be counted.
     pub discarded_rows: Result<WriteIds, String>,
+    /// The other transactions that only it had. The model adds them from its count of the node's WAL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discarded_transactions: Option<TransactionCount>,
 }
 
 #[cfg(test)]

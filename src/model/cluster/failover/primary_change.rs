@@ -14,7 +14,7 @@ use crate::cluster::work::acked_wal::AckedWal;
 use crate::cluster::work::ledger::{WriteIds, count};
 use crate::cluster::work::loss_estimate::{LossEstimate, MissingWrites};
 use crate::cluster::work::verdict::Verification;
-use crate::{Group, Lsn, ModelMut, NodeName, Stamp};
+use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeKind {
@@ -44,6 +44,8 @@ pub struct PrimaryChange {
     pub kind: ChangeKind,
     pub old: Option<NodeName>,
     pub new: NodeName,
+    /// Whether a standby was promoted by hand while the old primary was still accepting writes.
+    pub is_beside_working_primary: bool,
     /// The old primary's history, as an index into `Group::timelines`.
     pub old_history: Option<usize>,
     /// The new primary's history. None until the lab has seen its timeline begin.
@@ -83,6 +85,11 @@ pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
     let is_timeline_due = handover.is_some() && node.is_some_and(|node| !node.is_primary());
     let history = node.and_then(|node| node.history).filter(is_own);
 
+    let was_working = old
+        .as_ref()
+        .and_then(|old| model.node(old))
+        .is_some_and(Node::accepts_writes);
+
     let change = PrimaryChange {
         at: model.shared.now,
         kind: if old.as_ref() == Some(new) {
@@ -92,6 +99,7 @@ pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
         },
         old,
         new: new.clone(),
+        is_beside_working_primary: kind == ChangeKind::Failover && handover.is_none() && was_working,
         old_history: model.last_primary_history(),
         history: None,
         fork: handover.and_then(|handover| handover.elected_at_lsn),
@@ -176,27 +184,15 @@ impl Group {
         }
     }
 
-    /// What the new primary lacks of the acknowledged writes that the old one had.
+    /// What the new primary lacks of the writes that the old one had acknowledged to the lab's clients.
     pub fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
         if self.is_lossless_switchover(change) {
             return LossEstimate::Nothing;
         }
-        self.missing_writes_after(change)
-            .map_or(LossEstimate::Unknown, LossEstimate::from)
-    }
-
-    /// What may be lost although `verify` has found every write, because it can't count the commits of other sessions.
-    pub(crate) fn uncounted_loss_by(&self, change: &PrimaryChange) -> Option<LossEstimate> {
-        if self.is_lossless_switchover(change) {
-            return None;
+        match self.missing_writes_after(change).map(LossEstimate::from) {
+            Some(LossEstimate::Wal(_)) | None => LossEstimate::Unknown,
+            Some(estimate) => estimate,
         }
-
-        let uncounted = MissingWrites {
-            writes: 0,
-            ..self.missing_writes_after(change)?
-        };
-        let estimate = LossEstimate::from(uncounted);
-        matches!(estimate, LossEstimate::Wal(_) | LossEstimate::NothingIfSynchronous).then_some(estimate)
     }
 
     /// The lab's own switchover waits for all WAL, but Patroni's may promote a standby that is behind.

@@ -52,7 +52,11 @@ pub(crate) fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Mil
             return prepare_writer(model.view(), &node);
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
-        Milestone::Counted(_) | Milestone::Measured(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
+        Milestone::Counted(_)
+        | Milestone::Executed(_)
+        | Milestone::Measured(_)
+        | Milestone::UnloggedTables(..)
+        | Milestone::Traced(_) => {}
         Milestone::Open(node) => {
             h.promoted = Some(model.shared.now);
             h.new = Some(node.clone());

@@ -72,6 +72,8 @@ pub enum EntryKind {
     Diverged(NodeName),
     TimelineIdClash,
     StrandedRows,
+    /// Its WAL has committed transactions that the primary lacks.
+    TransactionsCounted(NodeName),
 
     // Replication.
     /// The state of a standby's connection to its upstream.

@@ -88,6 +88,9 @@ pub struct Node {
     /// When its data directory was last seen to change while it was down. Ask [`Node::data_directory`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) directory_reading: Option<(Stamp, DataDirectory)>,
+    /// When the advice's lab command last dumped its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) saved_at: Option<Stamp>,
     /// The last lines of its log.
     pub logs: VecDeque<LogEntry>,
     /// The errors in the log of its current run.
@@ -171,6 +174,7 @@ impl Node {
             changed_settings: BTreeMap::new(),
             files: None,
             directory_reading: None,
+            saved_at: None,
             logs: VecDeque::new(),
             errors: LoggedErrors::default(),
             progress: Progress::default(),
@@ -191,6 +195,11 @@ impl Node {
     /// Its role at the last successful sample.
     pub fn role(&self) -> Option<Role> {
         self.sample.as_ref().map(|s| s.role)
+    }
+
+    /// Its timeline's number and the end of its WAL, at the last successful sample.
+    pub(crate) fn wal_position(&self) -> Option<(u32, Lsn)> {
+        self.sample.as_ref().map(|sample| (sample.timeline, sample.wal))
     }
 
     /// When the last successful sample began: what was done later isn't in it.

@@ -37,7 +37,7 @@ pub struct Progress {
     /// How far the WAL was flushed when that commit was first seen waiting. Its record lies before that position.
     pub(crate) waiting_commit_lsn: Option<Lsn>,
     /// Sessions that have waited long for a lock, and when that was last seen.
-    lock_wait: Option<(Stamp, LockWait)>,
+    pub(super) lock_wait: Option<(Stamp, LockWait)>,
     /// Why the last inspection failed.
     pub(crate) inspection_error: Option<String>,
     /// Whether it has ever been seen with a subscription.

@@ -369,7 +369,9 @@ impl ModelMut<'_> {
                 node.shortfall = None;
             }
             node.was_seen_diverged = false;
+            node.saved_at = None;
         }
+        self.wal_counts.forget_report(name);
 
         let verification = self.verification.take();
         self.verification = verification.and_then(|v| v.without_node(name, self.primary.as_ref()));

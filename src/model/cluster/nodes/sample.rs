@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::archive::archiver::ArchiverSample;
 use crate::cluster::archive::listing::StoreListing;
+use crate::cluster::failover::wal_counts::WalReading;
 use crate::cluster::network::links::Traffic;
 use crate::cluster::nodes::data_directory::DataDirectory;
 use crate::cluster::nodes::inspection::Inspection;
@@ -346,6 +347,8 @@ pub enum NodeObservation {
     InspectionFailed(String),
     /// What the data directory of its stopped server holds. It is sent again whenever that changes.
     Directory(DataDirectory),
+    /// The transactions in its WAL beyond a fork.
+    Wal(Box<WalReading>),
     /// New lines in the server's log.
     Log(Vec<LogLine>),
     /// It reached its memory limit, in megabytes, and the kernel killed one of its processes.

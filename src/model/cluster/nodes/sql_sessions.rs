@@ -34,7 +34,11 @@ impl SqlSessionStatus {
         }
     }
 
-    fn is_open(&self) -> bool {
+    pub fn is_in_transaction(&self) -> bool {
+        matches!(self.state, SessionState::InTransaction | SessionState::Failed)
+    }
+
+    pub fn is_open(&self) -> bool {
         self.state != SessionState::Closed
     }
 }

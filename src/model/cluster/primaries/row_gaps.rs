@@ -1,6 +1,7 @@
 //! Rows that one primary has and another will never get.
 //!
-//! A [`RowGap`] begins when a group fails over, or when `verify` finds such rows. `verify` counts those of the lab's
+//! A [`RowGap`] begins when a group fails over, while its former primary runs, or when
+//! `verify` finds such rows. `verify` counts those of the lab's
 //! clients, and `diff` those of all published tables. The gap ends when `diff` or `resolve` finds all tables equal. A
 //! `verify` is enough if only the lab's clients had written before the failover.
 
@@ -12,7 +13,7 @@ use crate::cluster::primaries::shared_rows::DiffResult;
 use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection};
 use crate::cluster::work::verdict::Verification;
 use crate::vocabulary::text::count_with_noun;
-use crate::{Lab, Model, NodeName, Shared, Stamp};
+use crate::{Lab, Model, ModelMut, NodeName, Shared, Stamp};
 
 /// A known or possible difference between the primaries of two groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +21,9 @@ pub struct RowGap {
     pub sides: [GroupName; 2],
     /// The group whose failover it follows from.
     pub failed_over: Option<GroupName>,
+    /// The former primary that has run again, if that is the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_primary: Option<NodeName>,
     since: Stamp,
     /// How many of the other's rows each side is known to lack.
     pub missing: [u64; 2],
@@ -34,6 +38,7 @@ impl RowGap {
         Self {
             sides: sides.map(Clone::clone),
             failed_over: None,
+            former_primary: None,
             since,
             missing: [0; 2],
             diff: None,
@@ -154,6 +159,23 @@ impl Model<'_> {
     pub(crate) fn has_row_gap(self) -> bool {
         let mut sides = self.shared.current_gaps().flat_map(|gap| &gap.sides);
         sides.any(|side| Some(side) == self.group_name.as_ref())
+    }
+}
+
+impl ModelMut<'_> {
+    /// A former primary still has its subscriptions. While it runs, it can take a publisher's slot and confirm changes
+    /// that its successor then never gets, so each comparison until it stops is out of date at once.
+    pub(crate) fn suspect_gaps_from_former_primary(&mut self) {
+        let Some(group) = self.group_name.clone() else { return };
+        let former = self.rival_primaries().find(|rival| rival.is_primary_now());
+        let Some(former) = former.map(|node| node.name.clone()) else {
+            return;
+        };
+
+        self.shared.suspect_gaps(&group, Some(&group));
+        for gap in self.shared.row_gaps.iter_mut().filter(|gap| gap.sides.contains(&group)) {
+            gap.former_primary = Some(former.clone());
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use crate::cluster::command::Command;
 use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::{Handover, Timeline};
 use crate::cluster::failover::primary_change::PrimaryChange;
+use crate::cluster::failover::wal_counts::WalCounts;
 use crate::cluster::failover::{downtime, lineage};
 use crate::cluster::fault_log::FaultSpan;
 use crate::cluster::network::links::{self, LinkEnd};
@@ -72,6 +73,8 @@ pub struct Group {
     pub handovers: Vec<Handover>,
     /// The changes of the primary since the cluster was built, oldest first.
     pub primary_changes: Vec<PrimaryChange>,
+    /// The transactions in the WAL beyond each fork.
+    pub wal_counts: WalCounts,
     /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.
     pub late_standbys: BTreeMap<NodeName, NodeName>,
     /// The cluster's timelines, as far as the lab saw them begin.

@@ -4,6 +4,7 @@ use crate::cluster::command::CommandOrigin;
 use crate::cluster::command::action::Action;
 use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::Timeline;
+use crate::cluster::failover::wal_counts::WalCounts;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, LabConfig, OpOutput};
 use crate::cluster::network::links::Links;
@@ -85,6 +86,7 @@ impl ModelMut<'_> {
         self.seen_promotion = None;
         self.handovers.clear();
         self.primary_changes.clear();
+        self.wal_counts = WalCounts::default();
         self.writer.unfinished_burst = None;
         self.late_standbys.clear();
         self.rule_before_promotion = None;
@@ -175,7 +177,7 @@ pub(crate) fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput
     model.rule_coverage = RuleCoverage::default();
     model.sampled_rule = None;
     model.shared.sql = None;
-    model.shared.user_sql = None;
+    model.shared.statements.clear();
     model.shared.sql_results.clear();
     model.shared.sessions.clear();
     model.writer.follows = true;

@@ -3,6 +3,7 @@
 use crate::Shared;
 use crate::cluster::command::action::SqlRights;
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::nodes::statements::Statement;
 use crate::lessons::script::{Disclosure, Experiment, Script};
 
 impl Shared {
@@ -54,6 +55,12 @@ impl Shared {
             hides_diagnosis: hides_causes,
             ..Disclosure::default()
         }
+    }
+
+    /// Whether a task or a question hides the journal entry of this statement.
+    pub fn hides_statement(&self, statement: &Statement) -> bool {
+        self.lesson()
+            .is_some_and(|lesson| lesson.hidden_journal_entries().contains(statement.entry))
     }
 
     /// Whether the SQL of the lesson's current step is meant to fail, or may.

@@ -1,6 +1,6 @@
 //! What all groups of a lab have in common: time, engine, links, operations, journal and lesson.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,7 @@ use crate::cluster::network::links::{Links, Traffic};
 use crate::cluster::network::regions::Regions;
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
+use crate::cluster::nodes::statements::Statement;
 use crate::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use crate::cluster::nodes::watch::Watch;
 use crate::cluster::old_rules::OldRule;
@@ -140,8 +141,8 @@ pub struct Shared {
     pub drifted_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
-    /// The same for the last one that the user ran: a lesson may run its own right after it.
-    pub user_sql: Option<(NodeName, SqlResult)>,
+    /// The last statements of `sql`, the oldest first.
+    pub statements: VecDeque<Statement>,
     /// The results of the last operations that ran SQL.
     pub sql_results: BTreeMap<OpId, SqlResult>,
     /// The query of `watch`, and its results.

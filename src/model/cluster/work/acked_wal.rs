@@ -174,6 +174,7 @@ impl AckedWal {
     }
 
     /// What a new primary lacks whose timeline began at `fork`. It has the writes that are still marked as guaranteed.
+    /// Everyone else's commits are left out, because they are counted in the WAL.
     pub(crate) fn missing_after_fork(&self, fork: Lsn) -> MissingWrites {
         let bytes = self.end.map_or(0, |end| end.bytes_ahead_of(fork));
         let unsampled = if bytes > 0 {
@@ -184,9 +185,9 @@ impl AckedWal {
         MissingWrites {
             writes: self.writes_after(fork, true) + unsampled + self.unflushed,
             bytes,
-            may_be_more: bytes > 0 && (!self.covers(fork) || self.has_uncounted_writes_after(fork, true)),
+            may_be_more: bytes > 0 && !self.covers(fork),
             is_synchronous: self.is_synchronous,
-            has_other_writers: self.has_local_uncounted_writes_after(fork),
+            has_other_writers: false,
         }
     }
 

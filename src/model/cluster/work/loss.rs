@@ -33,12 +33,14 @@ impl Verification {
 
         // The worst news comes first, because the end may be cut off.
         let mut differences = self.describe_differences_between_primaries();
+        let mut transactions = self.describe_lost_transactions(primary);
         if self.lost == 0 {
-            let severity = if differences.is_empty() {
+            let severity = if differences.is_empty() && transactions.is_none() {
                 LossSeverity::Intact
             } else {
                 LossSeverity::Info
             };
+            parts.extend(transactions.take());
             parts.append(&mut differences);
             let whose = if self.foreign.is_empty() {
                 "the lab's"
@@ -99,10 +101,8 @@ impl Verification {
             ));
         }
 
+        parts.extend(transactions);
         parts.extend(differences);
-        if let Some(wal) = &self.missing_wal {
-            parts.push((LossSeverity::Missing, wal.describe(primary)));
-        }
 
         if let Some(text) = self.describe_unknown_outcomes() {
             parts.push((LossSeverity::Info, text));
@@ -115,6 +115,30 @@ impl Verification {
             ));
         }
         parts
+    }
+
+    /// Whether the primary is known to lack acknowledged writes, or other committed transactions.
+    pub fn has_loss(&self) -> bool {
+        self.lost > 0
+            || self
+                .lost_transactions
+                .as_ref()
+                .is_some_and(|count| count.transactions > 0)
+    }
+
+    fn describe_lost_transactions(&self, primary: &NodeName) -> Option<(LossSeverity, String)> {
+        let count = self
+            .lost_transactions
+            .as_ref()
+            .filter(|count| count.may_have_transactions())?;
+        let text = match count.describe_transactions() {
+            Some(transactions) => {
+                let are = singular_or_plural(count.transactions, "is", "are");
+                format!("{transactions} {are} not on {primary}")
+            }
+            None => "it is unknown whether other transactions are lost, because their WAL can't be read".to_owned(),
+        };
+        Some((LossSeverity::Missing, text))
     }
 
     fn describe_differences_between_primaries(&self) -> Vec<(LossSeverity, String)> {
@@ -198,6 +222,9 @@ impl Verification {
             Verdict::Sound if self.lost > 0 && self.other_cause.is_none() => {
                 ("The settings allowed this loss", self.why_not_guaranteed())
             }
+            Verdict::Sound if self.lost == 0 && self.has_loss() => {
+                ("No guarantee to the lab's clients was broken", None)
+            }
             Verdict::Sound => ("No guarantee was broken", self.why_not_guaranteed()),
             Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
             Verdict::Broken(why) if self.lost_guaranteed > 0 => {
@@ -218,7 +245,7 @@ impl Verification {
 
     /// The verdict without its full stop: the loss first, if there is one, then whether that was guaranteed.
     pub fn headline(&self) -> String {
-        if self.lost == 0 {
+        if !self.has_loss() {
             return self.describe_guarantee();
         }
         format!("{}. {}", self.describe_losses(), self.describe_guarantee())

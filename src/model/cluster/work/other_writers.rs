@@ -1,5 +1,5 @@
-//! When someone other than the lab's clients may have written. The lab can't count those commits or see their level,
-//! but it knows when SQL commands, shells and its addresses for applications are in use.
+//! When someone other than the lab's clients may have written. Before a fork, the lab can't count those commits or
+//! see their level, but it knows when SQL commands, shells and its addresses for applications are in use.
 
 use serde::{Deserialize, Serialize};
 

@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::primaries::row_changes::WriterChanges;
 use crate::cluster::primaries::row_gaps::UndeliveredRows;
 use crate::cluster::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
-use crate::cluster::work::missing_wal::MissingWal;
 use crate::cluster::work::node_rows::{ClusterReading, NodeReading};
 use crate::vocabulary::text::{count_with_noun, pluralize, singular_or_plural};
 use crate::{NodeName, Stamp};
@@ -130,8 +130,9 @@ pub struct Verification {
     pub primaries_may_differ: bool,
     /// The changes of shared rows that the primary has; None if it couldn't say.
     pub written: Option<Vec<WriterChanges>>,
-    /// WAL of the old primary that the primary lacks, if programs wrote there whose writes aren't in the ledger.
-    pub missing_wal: Option<MissingWal>,
+    /// The other committed transactions that the primary lacks. They don't affect the verdict, because the lab doesn't
+    /// know their commit level. None if they weren't counted, or if a task hides them.
+    pub lost_transactions: Option<TransactionCount>,
     /// Writes that were in progress when the reading began: not evaluated.
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.

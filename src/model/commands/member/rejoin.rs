@@ -20,7 +20,7 @@ use crate::commands::role_changes::require_usable_source;
 use crate::diagnosis::findings::Finding;
 use crate::vocabulary::durations::format_seconds;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
-use crate::{Model, ModelMut, Node, NodeName, OpId, Stamp};
+use crate::{Model, ModelMut, NodeName, OpId, Stamp};
 
 /// What the user should know before confirming that this node rejoins.
 pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
@@ -28,28 +28,18 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
         Some((old, new)) => format!("{old} is down: {new} becomes the lab's primary. "),
         None => String::new(),
     };
+    let discard = model
+        .warn_of_discard("That", node)
+        .unwrap_or_else(|| "It has no committed transaction that the primary lacks.".to_owned());
     format!(
-        "{replacement}{node} will become a standby. The lab will count the writer's rows that only {node} has, where \
-         they can be read. Then everything that only {node} has will be discarded, including unarchived WAL and \
-         changes to pg_hba.conf. This can't be undone."
+        "{replacement}{node} will become a standby. {discard} Its unarchived WAL and its changes to pg_hba.conf are not \
+         kept. This can't be undone."
     )
-}
-
-/// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary
-/// runs, the other one.
-pub(super) fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
-    let primary = model.group.primary_node();
-    let is_down = |node: &Node| node.is_down() && model.pending_start_of(&node.name).is_none();
-    let mut others = model.group.rival_primaries();
-    match (others.next(), others.next()) {
-        (Some(other), None) if primary.is_some_and(is_down) => Some(other),
-        _ => primary,
-    }
 }
 
 /// The lab's primary and the one that replaces it, if a rejoining server follows another one.
 fn old_and_replacement_primary(model: Model) -> Option<(NodeName, NodeName)> {
-    let new = &primary_to_follow(model)?.name;
+    let new = &model.primary_to_follow()?.name;
     let old = model.primary.as_ref()?;
     (old != new).then(|| (old.clone(), new.clone()))
 }
@@ -75,13 +65,15 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
     let node = require_node(model, name)?;
     require_no_pending_start(model, name)?;
 
-    let primary = primary_to_follow(model).ok_or("there is no primary to follow; promote a standby first")?;
+    let primary = model
+        .primary_to_follow()
+        .ok_or("there is no primary to follow; promote a standby first")?;
     if primary.name == *name {
         let rival = model.rival_primaries().map(|n| &n.name).find(|n| *n != name);
         return Err(match (&node.state, rival) {
             (NodeState::Running, Some(rival)) => format!(
-                "{name} is the lab's primary, and {rival} is a primary too: to keep {name}, `fence {rival}`, then \
-                 `rejoin {rival}`; to keep {rival}, `fence {name}` first"
+                "{name} is the lab's primary, and {rival} is a primary too; `why` shows how to keep either, and what \
+                 that discards"
             ),
             (NodeState::Running, None) => {
                 format!("{name} is the only running primary: there is no node for it to follow")
@@ -102,8 +94,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
     require_usable_source(model, primary)?;
     if model.rival_primaries().any(|rival| rival.name == *name) {
         return Err(format!(
-            "{name} is running as a primary alongside {} and may still acknowledge writes; `fence {name}` first, \
-             then `rejoin {name}`",
+            "{name} is running as a primary alongside {} and may still acknowledge writes; `fence {name}` first",
             primary.name
         ));
     }
@@ -186,6 +177,12 @@ pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
 pub(super) fn on_rejoined(model: &mut ModelMut, id: OpId, name: &NodeName, output: &OpOutput) {
     let OpOutput::Rejoined(rejoined) = output else { return };
     let old_write_target = model.write_target_name().cloned();
+    let servers = model.node(name).zip(model.node(&rejoined.source));
+    let transactions = servers.and_then(|(node, source)| model.transactions_only_on(node, source));
+    let rejoined = Rejoined {
+        discarded_transactions: transactions,
+        ..rejoined.clone()
+    };
     roles::set_standby_of(model, name, &rejoined.source);
     model.set_node_state_after(id, name, NodeState::Running);
     if let Some(node) = model.node_mut(name) {
@@ -193,10 +190,7 @@ pub(super) fn on_rejoined(model: &mut ModelMut, id: OpId, name: &NodeName, outpu
     }
 
     model.leave_waiting_behind(old_write_target.as_ref());
-    model
-        .group
-        .rejoins
-        .push((model.shared.now, name.clone(), rejoined.clone()));
+    model.group.rejoins.push((model.shared.now, name.clone(), rejoined));
     model.forget_replaced_data(name);
 }
 
@@ -246,20 +240,13 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
 
-    let wal_beyond_fork = rejoined.fork.zip(rejoined.end).filter(|(fork, end)| end > fork);
-    let fork = wal_beyond_fork.map_or(String::new(), |(fork, end)| {
-        format!(
-            "; {node}'s history had forked from {source}'s at {fork} and continued to {end}, {} bytes",
-            end.bytes_ahead_of(fork)
-        )
-    });
+    let fork = match rejoined.fork.zip(rejoined.end) {
+        Some((fork, end)) if end > fork => format!("; {node}'s history had forked from {source}'s at {fork}"),
+        _ => String::new(),
+    };
 
     let rows = match &rejoined.discarded_rows {
-        Err(why) => format!("; the rows that only {node} had could not be counted: {why}"),
-        // Only the writer's rows are counted; what the user wrote is WAL beyond the fork, too.
-        Ok(only) if only.is_empty() && wal_beyond_fork.is_some() => {
-            ": WAL beyond the fork, but no row from the writer".to_owned()
-        }
+        Err(why) => format!("; the writer's rows that only {node} had could not be counted: {why}"),
         Ok(only) if only.is_empty() && matches!(rejoined.method, RejoinedBy::Straight) => String::new(),
         Ok(only) if only.is_empty() => format!("; {node} had no row from the writer that {source} doesn't have"),
         Ok(only) => {
@@ -274,16 +261,24 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
         }
     };
 
-    let may_have_external_writes = wal_beyond_fork.is_some() && model.shared.has_external_clients;
-    let external_writes = if may_have_external_writes {
-        "; whatever other programs committed there was discarded, too"
-    } else {
-        ""
+    let stored = model.rejoins.iter().rfind(|(_, name, _)| name == node);
+    let discarded = stored.and_then(|(.., how)| how.discarded_transactions.as_ref());
+    let discarded = discarded.filter(|count| count.may_have_transactions());
+    let transactions = match discarded {
+        Some(_) if model.shared.disclosure().hides_causes => String::new(),
+        Some(count) => match count.describe_transactions() {
+            Some(text) => format!(
+                "; {text} {} discarded",
+                singular_or_plural(count.transactions, "is", "are")
+            ),
+            None => "; it is unknown whether other transactions were discarded".to_owned(),
+        },
+        None => String::new(),
     };
 
-    let is_lossless = rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && !may_have_external_writes;
+    let is_lossless = rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && discarded.is_none();
     let tone = if is_lossless { Tone::Good } else { Tone::Warn };
     let seconds = format_seconds(model.shared.now.ms_since(started));
-    let text = format!("{node} follows {source} after {seconds}: {method}{fallback}{fork}{rows}{external_writes}");
+    let text = format!("{node} follows {source} after {seconds}: {method}{fallback}{fork}{transactions}{rows}");
     (tone, text)
 }

@@ -1,7 +1,6 @@
 //! Has the primary gone back in time, so that its standbys have WAL that it lacks?
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::ShellLine;
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::symptom::Symptom;
@@ -9,13 +8,8 @@ use crate::diagnosis::explanation::{explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node};
 
-/// Saves a standby's rows while it can still be queried. A copy of its files doesn't help once its WAL is overwritten.
-pub(crate) fn dump_rows(standby: &Node) -> ShellLine {
-    ShellLine::new(&standby.name, "pg_dumpall -f $(mktemp ~/dump.XXXXXX)")
-}
-
 impl<'a> Model<'a> {
-    /// Its fix is the one that keeps the primary. `kept_history` adds the other, and decides which comes first.
+    /// Its fix is the one that keeps the primary. `repairs` adds the other, and the dump.
     pub(super) fn check_restored_primary(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if self.primary.as_ref() != Some(&node.name) {
             return;
@@ -29,7 +23,7 @@ impl<'a> Model<'a> {
         let consequence = if is_overwritten {
             format!(
                 "{name} may have the only copy of later rows, but {primary}'s new WAL has overwritten its own, so promoting \
-                 or restarting it would lose them. Dump them first, as the shell commands do."
+                 or restarting it would lose them."
             )
         } else {
             format!("{name} still has WAL from after that point, and so can't follow it.")
@@ -47,9 +41,6 @@ impl<'a> Model<'a> {
         let to_rebuild = Finding::new(ahead, Symptom::Diverged, Cause::OwnHistory);
         let mut diagnosis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
         diagnosis.fix = self.fill_commands(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
-        if is_overwritten && ahead.is_responding() {
-            diagnosis.fix.insert(0, dump_rows(ahead));
-        }
         diagnosis.remedy = Remedy::Rebuild;
         let diagnosis = diagnosis.in_the_lab(Some(rejoin(&ahead.name)));
         found.push(Finding {

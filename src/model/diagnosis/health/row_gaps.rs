@@ -50,8 +50,15 @@ impl<'a> Model<'a> {
     /// None while one of the groups has no primary.
     pub(super) fn explain_gap(self, gap: &RowGap) -> Option<Diagnosis> {
         let primaries = self.primaries_of(gap)?;
-        let mut diagnosis = match &gap.failed_over {
-            Some(group) => explained(
+        let mut diagnosis = match (&gap.former_primary, &gap.failed_over) {
+            (Some(former), _) => explained(
+                CauseName::GroupFailover,
+                format!(
+                    "{former} has run as a second primary, with the same subscriptions as its group's primary. It may \
+                     have used their slots, and a publisher doesn't send changes again that were confirmed once."
+                ),
+            ),
+            (None, Some(group)) => explained(
                 CauseName::GroupFailover,
                 format!(
                     "Group {group} has failed over. A subscription has its own synchronous_commit, which is off by \
@@ -60,7 +67,7 @@ impl<'a> Model<'a> {
                      rows that its standby never got."
                 ),
             ),
-            None => explained(
+            (None, None) => explained(
                 CauseName::RowsNotSent,
                 "A publisher doesn't send a transaction that was skipped, or that is older than the subscription's slot.",
             ),

@@ -40,7 +40,10 @@ impl<'a> Model<'a> {
         if node.is_standby() {
             let stream_problem = self.stream_problem(node).or_else(|| self.rival_problem(node));
             symptoms.extend(stream_problem.or_else(|| self.cascade_problem(node)));
-            symptoms.extend(self.replay_problem(node));
+            // Only the restored primary's finding has the fix that saves this standby's rows.
+            if self.problem_with_restored_primary(node).is_none() {
+                symptoms.extend(self.replay_problem(node));
+            }
             if symptoms.is_empty() {
                 symptoms.extend(self.lag_warning(node));
             }

@@ -239,6 +239,7 @@ quantities! {
     "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last 250 ms" => |m| millis_from_micros(m.writer.pulse.p99_us);
     "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes missing from the primary at the last verify" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
     "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
+    "lost_transactions" Lab Count "other committed transactions that are lost: #" "committed transactions that aren't the lab's own and that the primary lacks; unknown until all their WAL has been read" => |m| count_or_unknown(m.lost_transactions().filter(|count| count.is_exact).map(|count| count.transactions));
     "stranded" Lab Count "lost writes that another node still has: #" "lost writes that another node still holds" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.stranded));
     "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text_or_unknown(m.verification.as_ref().map(|v| v.verdict.word()));
     "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.present));

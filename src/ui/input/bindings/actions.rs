@@ -349,7 +349,8 @@ pub(crate) fn select_next_group(lab: &Lab, view: &mut View) {
 pub(crate) fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.group_at(view.group);
     match view.focus {
-        Panel::Cluster => select_node(lab, view, by),
+        // The console only gets here while it isn't on the screen.
+        Panel::Cluster | Panel::Console => select_node(lab, view, by),
         Panel::Trace => crate::panels::trace::step(model, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
@@ -374,7 +375,7 @@ pub(crate) fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
 pub(crate) fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
-    if view.focus == Panel::Cluster && lab.shared.script.is_some() {
+    if matches!(view.focus, Panel::Cluster | Panel::Console) && lab.shared.script.is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
     } else {
@@ -425,6 +426,9 @@ pub(crate) fn toggle_zoom(lab: &Lab, view: &mut View) {
         return view.close_zoom();
     }
 
+    if view.focus == Panel::Console {
+        view.focus_on(Panel::Cluster);
+    }
     if view.focus == Panel::Cluster
         && let Some(script) = &lab.shared.script
         && let Some(panel) = script.highlights().iter().find_map(Panel::for_highlight)
@@ -446,8 +450,9 @@ pub(crate) fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
         view.dismiss_trace();
     } else if view.journal.is_some() {
         view.journal = None;
-    } else if view.shell.shown.is_some() || view.focus != Panel::Cluster {
+    } else if view.has_open_console() || view.focus != Panel::Cluster {
         view.shell.shown = None;
+        view.sql.node = None;
         view.focus_on(Panel::Cluster);
     } else {
         view.node = None;

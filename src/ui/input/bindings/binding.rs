@@ -182,7 +182,8 @@ impl KeyBinding {
         match self.hint {
             0 if has('c') && model.has_blocked_commits() => FIRST,
             0 if has('G') && model.shared.script.is_none() => FIRST,
-            0 if has('j') && is_failed_primary() => FIRST,
+            // A sandbox only offers it as a next step, which says what it discards.
+            0 if has('j') && is_failed_primary() && model.shared.script.is_some() => FIRST,
             _ if has('B') && model.lab_faults().is_empty() => 0,
             _ if has('B') && model.shared.script.is_none() => FIRST + 1,
             _ if has('o') && is_failed_primary() => 0,

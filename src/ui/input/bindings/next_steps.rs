@@ -4,6 +4,7 @@
 use replab_model::cluster::command::{
     Command, HandoverCommand, MemberCommand, NodeCommand, PatroniCommand, PowerAction,
 };
+use replab_model::diagnosis::repairs::saving::node_saved_by;
 use replab_model::{Model, Node, NodeName};
 
 use crate::input::keys::Key;
@@ -11,13 +12,23 @@ use crate::input::keys::Key;
 /// A key of `bindings::TABLE` that leads on from the present state.
 pub(crate) struct NextStep<'a> {
     pub key: Key,
-    /// What it does, in one word.
+    /// What it does, in the words before the node's name.
     pub verb: &'static str,
     /// The node to do it with; None for the whole group.
     pub node: Option<&'a NodeName>,
+    /// Whether it discards writes that only its node has.
+    pub discards: bool,
     /// Whether it repairs the cluster; else it is a suggestion for a healthy one.
     pub repairs: bool,
 }
+
+const ASK_WHY: NextStep = NextStep {
+    key: Key::Char('Y'),
+    verb: "why",
+    node: None,
+    discards: false,
+    repairs: true,
+};
 
 /// The next steps, the most urgent first, each with a different key. Empty in a lesson, which has its own steps.
 pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
@@ -31,31 +42,36 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     }
 
     let mut steps: Vec<NextStep> = Vec::new();
-    for step in advice.iter().filter_map(|command| repair_step(model, command)) {
-        if steps.iter().all(|earlier| earlier.key != step.key) {
-            steps.push(step);
+    for (index, command) in advice.iter().enumerate() {
+        match repair_step(model, command) {
+            Some(step) if steps.iter().all(|earlier| earlier.key != step.key) => steps.push(step),
+            // The other steps mustn't seem to come before this one.
+            None if index == 0 => steps.push(ASK_WHY),
+            Some(_) | None => {}
         }
     }
     steps
 }
 
 /// The node that one of these keys acts on, if it can do nothing with the selected one. Where `why` offers two repairs,
-/// the key line only shows the one that keeps the most, but the keys of both work.
+/// the key line only shows the first one's next step, but the keys of both work.
 pub(crate) fn node_for_keys<'a>(model: Model<'a>, keys: &[Key]) -> Option<&'a NodeName> {
     if model.shared.script.is_some() {
         return None;
     }
 
-    let other = model.other_repair_command();
-    let other = other.and_then(|command| repair_step(model, &command));
-    let mut steps = next_steps(model).into_iter().chain(other);
+    let others = model.other_repair_commands().into_iter();
+    let others = others.filter_map(|command| repair_step(model, &command));
+    let mut steps = next_steps(model).into_iter().chain(others);
     steps.find(|step| keys.contains(&step.key))?.node
 }
 
 /// None if the command has no key. The key line then offers `Y`, which shows the command.
 fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> {
     let (_, command) = command.split_group();
+    let saved = node_saved_by(command);
     let (key, verb, name) = match command {
+        _ if saved.is_some() => ('Y', "how to save the rows on", saved.as_ref()),
         Command::Handover(HandoverCommand::Failover { allow_loss: false }) => ('O', "failover", None),
         Command::Handover(HandoverCommand::Fence(node)) => ('k', "kill", Some(node)),
         Command::Patroni(PatroniCommand::SkipLease) => ('K', "skip the lease", None),
@@ -73,6 +89,7 @@ fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> 
         key: Key::Char(key),
         verb,
         node: node.map(|node| &node.name),
+        discards: key == 'j' && name.is_some_and(|name| model.discard_of_rejoin(name).is_some()),
         repairs: true,
     })
 }
@@ -90,6 +107,7 @@ fn lag_step(model: Model<'_>) -> Option<NextStep<'_>> {
         key: Key::Char('z'),
         verb: "lag",
         node: Some(&standby.name),
+        discards: false,
         repairs: false,
     })
 }

@@ -32,7 +32,7 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
 }
 
 /// How to try again.
-pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn offer_lines(mistake: &Mistake, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     if view.medium != Medium::Terminal || view.past.is_some() {
         return Vec::new();
     }
@@ -42,6 +42,9 @@ pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<L
         MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => String::new(),
     };
     let text = format!(" rebuilds the lab so you can try again{alternative}");
-    let badge = widgets::badge("Space", view.theme.badge_good);
+    let keys = view
+        .key_back_to_lesson(model)
+        .map_or_default(|key| format!("{key}, then "));
+    let badge = widgets::badge(&format!("{keys}Space"), view.theme.badge_good);
     badged_lines(badge, &text, width, &view.theme)
 }

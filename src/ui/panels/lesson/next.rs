@@ -11,6 +11,7 @@ use crate::class::presenter::PresenterStep;
 use crate::input::bindings::binding::KeyCategory;
 use crate::input::bindings::instructions::binding_by_label;
 use crate::panels::lesson::turn;
+use crate::panels::shell::ExpectedKey;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Medium, View};
@@ -33,6 +34,12 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
             "This is a replay. The keys below move through it.",
             theme.dim,
         )];
+    }
+
+    if ExpectedKey::of(script, model) != ExpectedKey::None
+        && let Some(key) = view.key_back_to_lesson(model)
+    {
+        return vec![prompt_line(key, " returns to the lesson", "", theme)];
     }
 
     if script.reread.is_none() {
@@ -108,11 +115,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         return prose::clipped_line(&format!("{spin} the lab is preparing the task"), theme.info, width);
     }
 
-    let can_pass = view.presenter_step(model) == Some(PresenterStep::Pass) && view.focused_shell().is_none();
+    let can_pass = view.presenter_step(model) == Some(PresenterStep::Pass) && !view.is_typing();
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
-            let has_hint_key = script.has_hints_left() && view.focused_shell().is_none();
+            let has_hint_key = script.has_hints_left() && !view.is_typing();
             let text = if has_hint_key {
                 " answers, H gives a hint"
             } else {
@@ -125,8 +132,8 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             return prompt_line("Space", " continues with the explanation", "", theme);
         }
         (Some(_), StepProgress::Reading(_)) if script.interactive => {
-            // In a shell the other keys would be typed.
-            let width_for_keys = if view.focused_shell().is_some() { 0 } else { width };
+            // In the console the other keys would be typed.
+            let width_for_keys = if view.is_typing() { 0 } else { width };
             return continue_prompt_line(script, model, width_for_keys, theme);
         }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {

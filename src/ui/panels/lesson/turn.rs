@@ -79,11 +79,12 @@ impl Turn<'_> {
         badged_lines(Span::styled(label, theme.strong), text, self.width, theme)
     }
 
-    /// What Space does now.
+    /// A further sentence on what Space does, unless that would be typed.
     fn alternative(&self) -> String {
         match &self.script.interfering_command {
-            Some(command) => format!("Or `Space` resets the lab to before `{command}`"),
-            None => "Space: the lab does it".to_owned(),
+            _ if self.view.is_typing() => String::new(),
+            Some(command) => format!(". Or `Space` resets the lab to before `{command}`"),
+            None => ". Space: the lab does it".to_owned(),
         }
     }
 
@@ -108,6 +109,20 @@ impl Turn<'_> {
             return self.instruction(&format!("leave the shell with `Ctrl-]`, then {how}"));
         }
 
+        if let Some(node) = self.view.sql.node.as_ref().filter(|_| self.view.has_sql_keys()) {
+            return self.instruction(&match wanted.sql() {
+                Some(sql) if sql.node == *node => format!("run `{}` (`↑` fills it in)", sql.text),
+                Some(sql) => format!(
+                    "go to {} with `Tab`, and run `{}` (`↑` fills it in)",
+                    sql.node, sql.text
+                ),
+                None => format!("leave the console with `Esc`, then {how}"),
+            });
+        }
+        if self.view.prompt().is_some() && wanted.sql().is_none() {
+            return self.instruction(&format!("type `{wanted}` (`Tab` fills it in)"));
+        }
+
         if self.script.interfering_command.is_some()
             && !wanted.targets_other_group(self.model)
             && let Err(why_not) = check_admission(self.model, wanted)
@@ -115,7 +130,7 @@ impl Turn<'_> {
             how = why_not;
         }
 
-        self.instruction(&format!("{how}. {}", self.alternative()))
+        self.instruction(&format!("{how}{}", self.alternative()))
     }
 
     fn by_hand(&self, commands: &[ShellLine]) -> Vec<Line<'static>> {
@@ -156,8 +171,8 @@ impl Turn<'_> {
 
     fn where_to_type(&self, nodes: &[NodeName]) -> String {
         match (self.view.focused_shell(), nodes.first()) {
-            (None, None) => format!("type this. {}", self.alternative()),
-            (None, Some(node)) => format!("press `$` for the shell on {node}, and type. {}", self.alternative()),
+            (None, None) => format!("type this{}", self.alternative()),
+            (None, Some(node)) => format!("press `$` for the shell on {node}, and type{}", self.alternative()),
             (Some(_), None) => "leave the shell with `Ctrl-]`, then type this".to_owned(),
             (Some(shell), Some(node)) if !nodes.contains(&shell.node) => {
                 format!(

@@ -24,7 +24,7 @@ pub enum ExpectedKey {
 impl ExpectedKey {
     /// During the learner's turn, Space isn't expected: it would let the lab do the work when the learner only types a
     /// blank before a command.
-    fn of(script: &Script, model: Model) -> Self {
+    pub(crate) fn of(script: &Script, model: Model) -> Self {
         let now = model.shared.now;
         let continues = matches!(script.progress, StepProgress::Reading(_))
             || script.goal.is_already_reached
@@ -101,7 +101,7 @@ impl View {
         let has_just_ended = script.is_over() && !self.shell.was_lesson_over;
         self.shell.was_lesson_over = script.is_over();
         if has_just_ended && self.focused_shell().is_some_and(ShellScreen::is_at_empty_prompt) {
-            self.leave_shell();
+            self.leave_console();
         }
 
         if is_new_text || script.jump.is_some() {
@@ -130,19 +130,20 @@ impl View {
         }
     }
 
-    /// Whether the learner works in the shell, or is about to.
-    pub(crate) fn is_shell_in_use(&self, model: Model) -> bool {
-        if self.focus != Panel::Shell {
+    /// Whether the learner works in the console, or is about to.
+    pub(crate) fn is_console_in_use(&self, model: Model) -> bool {
+        if self.focus != Panel::Console || !self.has_open_console() {
             return false;
         }
-        let Some(shell) = self.shown_shell() else { return false };
         let has_work = |script: &Script| {
             let asks_for_sql = script.expected_command().is_some_and(|command| command.sql().is_some());
             !script.showing_solution
                 && (asks_for_sql || script.has_open_task() || !script.shells_of_step(model).is_empty())
         };
         self.shell.is_used_since_text
-            || shell.terminal().alternate_screen()
+            || self
+                .shown_shell()
+                .is_some_and(|shell| shell.terminal().alternate_screen())
             || model.shared.script.as_ref().is_none_or(has_work)
     }
 

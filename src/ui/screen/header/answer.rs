@@ -153,6 +153,7 @@ fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
             let actor = issuer_of(command, entry, model);
             is_running || is_effect_drawn(command.split_group().1, actor, situation, model)
         }
+        EntryKind::TransactionsCounted(_) => matches!(situation, Situation::LostWrites(..)),
         kind => matches!(
             kind,
             EntryKind::BringUp
@@ -194,8 +195,7 @@ fn issuer_of(command: &Command, entry: &JournalEntry, model: Model) -> Actor {
 
 fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: Model) -> bool {
     if *command == Command::VERIFY {
-        let has_earlier_loss =
-            matches!(situation, Situation::FailedOver(failover, _) if failover.earlier_loss.is_some());
+        let has_earlier_loss = matches!(situation, Situation::FailedOver(failover, _) if failover.has_earlier_loss());
         let has_counted = model.current_verification().is_some();
         return has_counted && (has_earlier_loss || matches!(situation, Situation::LostWrites(..)));
     }

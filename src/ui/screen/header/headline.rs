@@ -1,6 +1,7 @@
 //! The lab's situation in words: the state line, and the shorter sentence for large text.
 
 use ratatui::style::Style;
+use replab_model::cluster::failover::transactions::TransactionCount;
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::replication::sync_rule::CandidateState;
 use replab_model::cluster::symptom::Level;
@@ -85,7 +86,9 @@ impl Headline {
             }
             Situation::LostWrites(Some(failover), loss) => failed_over("✖", failover, *loss),
             Situation::LostWrites(None, loss) => {
-                let [long, short] = describe_loss(*loss).unwrap_or_default();
+                let verification = model.current_verification();
+                let transactions = verification.and_then(|verification| verification.lost_transactions.as_ref());
+                let [long, short] = describe_whole_loss(*loss, transactions).unwrap_or_default();
                 Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
             }
             Situation::FailedOver(failover, loss) if situation.severity() == Severity::Fine => {
@@ -170,7 +173,7 @@ fn blocked(model: Model, commits: u64, longest_us: u64) -> Headline {
 }
 
 /// Whom the blocked commits are waiting for, and a clause about what is wrong there.
-fn describe_awaited(model: Model) -> (String, Option<&'static str>) {
+pub(crate) fn describe_awaited(model: Model) -> (String, Option<&'static str>) {
     let required = model.required_standbys();
     let awaited = required.describe();
     let Some(server) = model.write_target_name() else {
@@ -215,11 +218,12 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
     let verb = if failover.is_switchover { "SWITCHED" } else { "FAILED" };
     let label = format!("{glyph} {verb} OVER to {}", failover.primary);
     let outage = failover.outage_us.map(metrics::format_micros);
-    let mut loss_forms = describe_loss(loss);
-    if failover.earlier_loss.is_some()
+    let transactions = failover.transactions.as_deref();
+    let mut loss_forms = describe_whole_loss(loss, transactions);
+    if failover.has_earlier_loss()
         && let Some(forms) = &mut loss_forms
     {
-        *forms = describe_loss_this_time(loss, forms);
+        *forms = describe_loss_this_time(loss, transactions, forms);
     }
 
     let texts = match (&outage, &loss_forms) {
@@ -235,57 +239,103 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
     };
 
     let brief = match loss_forms {
-        Some([long, _]) if loss.is_loss() => capitalize(&long),
+        Some([long, _]) if loss.is_loss() || transactions.is_some_and(|count| count.transactions > 0) => {
+            capitalize(&long)
+        }
         _ => format!("{} over to {}", capitalize(&verb.to_lowercase()), failover.primary),
     };
     Headline::new(&label, texts, brief)
 }
 
-/// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_loss`].
-fn describe_loss_this_time(loss: Loss, forms: &[String; 2]) -> [String; 2] {
+/// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_whole_loss`].
+fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, forms: &[String; 2]) -> [String; 2] {
     match loss {
-        Loss::Counted(0) => [
+        Loss::Counted(0) if transactions.is_some_and(|count| !count.may_have_transactions()) => [
             "nothing was lost this time".to_owned(),
             "none lost this time".to_owned(),
         ],
-        Loss::CountedWithEarlier(_) | Loss::Estimated(LossEstimate::AtLeast(_) | LossEstimate::Wal(_)) => forms.clone(),
+        Loss::CountedWithEarlier(_) => forms.clone(),
         Loss::Counted(_) | Loss::Estimated(_) => forms.each_ref().map(|text| format!("{text} this time")),
     }
 }
 
-/// A long and a short form; None if nothing is known.
-fn describe_loss(loss: Loss) -> Option<[String; 2]> {
-    let with_count = |prefix: &str, writes: u64| {
-        let are = singular_or_plural(writes, "is", "are");
-        let long = metrics::plural(writes as usize, "acknowledged write");
-        let short = metrics::plural(writes as usize, "write");
-        [format!("{prefix}{long} {are} lost"), format!("{prefix}{short} lost")]
+/// The writes of the lab's clients and everyone else's transactions, in a long and a short form. It only says that
+/// nothing was lost once those have been counted.
+fn describe_whole_loss(loss: Loss, transactions: Option<&TransactionCount>) -> Option<[String; 2]> {
+    let Some(count) = transactions.filter(|count| count.may_have_transactions()) else {
+        return describe_loss(loss, transactions.is_some());
     };
-    let forms = |long: &str, short: &str| [long.to_owned(), short.to_owned()];
+    if count.transactions == 0 {
+        let unknown = "other commits are unknown";
+        return Some(match describe_loss(loss, false) {
+            Some([long, short]) => [format!("{long}, but {unknown}"), format!("{short}, others unknown")],
+            None => [unknown.to_owned(), unknown.to_owned()],
+        });
+    }
 
-    Some(match loss {
-        Loss::Counted(0) => forms("the clients lost no write", "no write lost"),
-        Loss::Estimated(LossEstimate::Nothing) => forms("nothing was lost", "nothing lost"),
-        Loss::Counted(writes) => with_count("", writes),
-        Loss::CountedWithEarlier(writes) => {
-            let [long, short] = with_count("", writes);
-            [format!("{long}, now or earlier"), format!("{short}, now or earlier")]
-        }
-        Loss::Estimated(LossEstimate::NothingIfSynchronous) => {
-            forms("no synchronous commit was lost", "no sync commit lost")
-        }
-        Loss::Estimated(LossEstimate::About(0)) => forms("probably nothing was lost", "probably nothing lost"),
-        Loss::Estimated(LossEstimate::About(writes)) => with_count("about ", writes),
-        Loss::Estimated(LossEstimate::AtLeast(writes)) => {
-            let [long, short] = with_count("about ", writes);
-            [format!("{long}, and perhaps your own"), format!("{short}, or more")]
-        }
-        Loss::Estimated(LossEstimate::Wal(bytes)) => {
-            let wal = format!("{} of WAL", metrics::format_bytes(bytes));
-            [format!("{wal} is lost, and any commits in it"), format!("{wal} lost")]
-        }
-        Loss::Estimated(LossEstimate::Unknown) => return None,
+    let prefix = if count.is_exact { "" } else { "at least " };
+    let with_noun = |noun: &str| format!("{prefix}{}", metrics::plural(count.transactions as usize, noun));
+    Some(match lost_writes(loss) {
+        Some((about, writes @ 1..)) => [
+            format!(
+                "{about}{} and {} are lost",
+                metrics::plural(writes as usize, "acknowledged write"),
+                with_noun("other transaction")
+            ),
+            format!(
+                "{about}{}, {} lost",
+                metrics::plural(writes as usize, "write"),
+                with_noun("transaction")
+            ),
+        ],
+        _ => [
+            format!(
+                "{} {} lost",
+                with_noun("committed transaction"),
+                singular_or_plural(count.transactions, "is", "are")
+            ),
+            format!("{} lost", with_noun("transaction")),
+        ],
     })
+}
+
+/// How many writes of the lab's clients are lost, with the word before that number.
+fn lost_writes(loss: Loss) -> Option<(&'static str, u64)> {
+    match loss {
+        Loss::Counted(writes) | Loss::CountedWithEarlier(writes) => Some(("", writes)),
+        Loss::Estimated(LossEstimate::About(writes)) => Some(("about ", writes)),
+        Loss::Estimated(LossEstimate::AtLeast(writes)) => Some(("at least ", writes)),
+        Loss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => Some(("", 0)),
+        Loss::Estimated(LossEstimate::Wal(_) | LossEstimate::Unknown) => None,
+    }
+}
+
+/// The writes of the lab's clients, in a long and a short form; None if nothing is known. With `is_all`, nobody else's
+/// transaction is lost.
+fn describe_loss(loss: Loss, is_all: bool) -> Option<[String; 2]> {
+    let (prefix, writes) = lost_writes(loss)?;
+    if writes == 0 {
+        let probably = if prefix.is_empty() { "" } else { "probably " };
+        let forms = if is_all {
+            ["nothing was lost", "nothing lost"]
+        } else {
+            ["the clients lost no write", "no write lost"]
+        };
+        return Some(forms.map(|form| format!("{probably}{form}")));
+    }
+
+    let are = singular_or_plural(writes, "is", "are");
+    let long = metrics::plural(writes as usize, "acknowledged write");
+    let short = metrics::plural(writes as usize, "write");
+    let when = if matches!(loss, Loss::CountedWithEarlier(_)) {
+        ", now or earlier"
+    } else {
+        ""
+    };
+    Some([
+        format!("{prefix}{long} {are} lost{when}"),
+        format!("{prefix}{short} lost{when}"),
+    ])
 }
 
 /// Names as many troubles as fit, and counts the others.

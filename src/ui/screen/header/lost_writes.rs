@@ -1,7 +1,7 @@
 //! The row below the state line after a loss: where the writes still are, and what had been lost before.
 
+use replab_model::cluster::failover::transactions::describe_tables;
 use replab_model::cluster::work::ledger::{WriteIds, count, ids_intersection, ids_union};
-use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::diagnosis::situation::{Failover, Loss};
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
@@ -17,10 +17,21 @@ pub(super) fn sentences(model: Model, failover: Option<&Failover>, loss: Loss) -
         None => vec![text],
     };
 
+    let transactions = match failover {
+        Some(failover) => failover.transactions.as_deref(),
+        None => model
+            .current_verification()
+            .and_then(|last| last.lost_transactions.as_ref()),
+    };
+    if let Some(count) = transactions.filter(|count| count.transactions > 0) {
+        let rows = metrics::plural(count.rows() as usize, "changed row");
+        let mut forms = with_earlier(format!("{}. V lists them.", describe_tables(&count.tables)));
+        forms.truncate(1);
+        forms.push(format!("They have {rows}. V lists them."));
+        return forms;
+    }
+
     let verification = match (loss, model.current_verification()) {
-        (Loss::Estimated(LossEstimate::Wal(_)), _) => {
-            return with_earlier("The lab can't count your own commits.".to_owned());
-        }
         (Loss::Estimated(_), _) => {
             return with_earlier("This is an estimate, until the writes are counted.".to_owned());
         }
@@ -65,7 +76,16 @@ fn describe_whereabouts(model: Model, verification: &Verification, lost: &WriteI
 }
 
 pub(super) fn describe_earlier_loss(failover: &Failover) -> Option<String> {
-    let loss = failover.earlier_loss?;
+    let Some(loss) = failover.earlier_loss else {
+        let lost = failover.earlier_transactions;
+        let transactions = metrics::plural(lost as usize, "committed transaction");
+        return (lost > 0).then(|| {
+            format!(
+                "{transactions} {} lost earlier.",
+                singular_or_plural(lost, "was", "were")
+            )
+        });
+    };
     let about = if loss.is_counted { "" } else { "about " };
     let writes = metrics::plural(loss.writes as usize, "acknowledged write");
     let were = singular_or_plural(loss.writes, "was", "were");

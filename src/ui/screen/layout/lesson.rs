@@ -10,7 +10,7 @@ use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress}
 
 use crate::panels::topology::wal_bars;
 use crate::panels::{lesson, timeline};
-use crate::screen::layout::shell::TABLE_HEIGHT;
+use crate::screen::layout::console::TABLE_HEIGHT;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
 use crate::widgets::pane::Pane;
@@ -102,7 +102,7 @@ impl PaneAllocator<'_> {
     /// Whether the text is a recipe that must be shown whole. It need not be while the user has focused another panel.
     pub(super) fn shows_recipe(&self) -> bool {
         let step = self.model.shared.script.as_ref().and_then(Script::displayed_text_step);
-        matches!(self.view.focus, Panel::Cluster | Panel::Lesson | Panel::Shell) && step.is_some_and(Step::is_recipe)
+        matches!(self.view.focus, Panel::Cluster | Panel::Lesson | Panel::Console) && step.is_some_and(Step::is_recipe)
     }
 
     fn height_above_text(&self, body: Rect) -> u16 {
@@ -241,7 +241,7 @@ impl PaneAllocator<'_> {
     }
 
     /// The area with the status's second row, if that is right above it.
-    fn with_status_row(&self, area: Rect) -> Rect {
+    pub(super) fn with_status_row(&self, area: Rect) -> Rect {
         let extra = u16::from(self.status.height > 1 && self.status.bottom() == area.y);
         Rect {
             y: area.y - extra,

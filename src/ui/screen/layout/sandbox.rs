@@ -55,7 +55,7 @@ impl PaneAllocator<'_> {
     }
 
     /// The cluster's part of the lines that it shares with the lower panel.
-    fn cluster_height(&self, shared_height: u16) -> u16 {
+    pub(super) fn cluster_height(&self, shared_height: u16) -> u16 {
         let archive_height = if self.model.has_archive() { ARCHIVE_HEIGHT } else { 0 };
         let usual_panel_height = USUAL_PANEL_HEIGHT + archive_height;
         let min_panel_height = usual_panel_height.min((shared_height / 2).max(MIN_PANEL_HEIGHT) + archive_height);
@@ -91,7 +91,7 @@ impl PaneAllocator<'_> {
         self.view.last_focused_panel(deck)
     }
 
-    /// Whether a panel stands beside the cluster while the shell has the lower part of the screen.
+    /// Whether a panel stands beside the cluster while the console has the lower part of the screen.
     pub(super) fn needs_panel_beside_cluster(&self) -> bool {
         let deck = self.unplaced_panels();
         self.model.shared.script.is_some()

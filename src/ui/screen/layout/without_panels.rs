@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 
 use crate::panels::lesson;
-use crate::screen::layout::shell::COMMAND_WIDTH;
+use crate::screen::layout::console::COMMAND_WIDTH;
 use crate::screen::layout::{PaneAllocator, split_columns, split_rows};
 use crate::view::Panel;
 
@@ -14,14 +14,14 @@ const MIN_TEXT_HEIGHT: u16 = 6;
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_without_panels(&mut self, body: Rect) {
-        if self.shows_transcript() && !self.view.is_shell_in_use(self.model) {
+        if self.shows_transcript() && !self.view.is_console_in_use(self.model) {
             return self.place_text_above_transcript(body);
         }
         if self.view.shown_shell().is_none() {
             return self.place_panel(Panel::Lesson, body);
         }
-        if self.view.zoom && self.view.focus == Panel::Shell {
-            return self.place_panel(Panel::Shell, body);
+        if self.view.zoom && self.view.focus == Panel::Console {
+            return self.place_panel(Panel::Console, body);
         }
 
         let (text, shell) = if body.width >= 2 * COMMAND_WIDTH {
@@ -33,6 +33,6 @@ impl PaneAllocator<'_> {
             split_rows(body, wanted.min(body.height.saturating_sub(MIN_SHELL_HEIGHT)))
         };
         self.place_panel(Panel::Lesson, text);
-        self.place_panel(Panel::Shell, shell);
+        self.place_panel(Panel::Console, shell);
     }
 }

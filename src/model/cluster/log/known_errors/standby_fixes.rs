@@ -10,7 +10,17 @@ pub(crate) const START_AS_STANDBY: &str = "test -f $PGDATA/standby.signal && pg_
 pub(crate) const COMMENT_OUT_TARGET: &str =
     "sed -E -i.bak '/^recovery_target(_time|_name|_lsn|_xid)?[ =]/s/^/#/' $PGDATA/postgresql*.conf";
 
-const STOP: Line = (OwnIfRunning, "pg_ctl stop");
+pub(crate) const STOP_SERVER: &str = "pg_ctl stop";
+
+pub(crate) const DUMP_RUNNING: &str = "pg_dumpall -f $(mktemp ~/dump.XXXXXX)";
+/// Dumps a temporary copy, which nobody can connect to, and which neither archives nor subscribes. Without
+/// `standby.signal`, it replays all of its WAL. The line fails if the dump does.
+pub(crate) const DUMP_STOPPED: &str = "(C=$(mktemp -d); trap 'pg_ctl -s -D $C stop; rm -r $C' EXIT; \
+    cp -R $PGDATA/. $C && rm -f $C/standby.signal $C/postmaster.pid && \
+    pg_ctl -s -D $C -l $C/log -o \"-h '' -k $C --archive_mode=off --max_logical_replication_workers=0\" start && \
+    pg_dumpall -h $C -f $(mktemp ~/dump.XXXXXX))";
+
+const STOP: Line = (OwnIfRunning, STOP_SERVER);
 const DROP_LOST_SLOT: Line = (
     SourceIfSlotIsLost,
     r#"psql -c "SELECT pg_drop_replication_slot('{own_slot}')""#,

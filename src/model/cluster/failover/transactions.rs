@@ -1,0 +1,186 @@
+//! The committed transactions in a part of the WAL, and the rows that they have changed.
+//!
+//! A commit record doesn't show whether its client got an answer, so these transactions are called *committed*, and not
+//! *acknowledged*.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Lsn;
+use crate::vocabulary::text::{count_with_noun, joined};
+
+/// A count lists this many of its transactions, the latest ones.
+pub const MAX_LISTED: usize = 100;
+/// A sentence names this many tables.
+const MAX_NAMED: usize = 3;
+/// The tables of this database are named without it.
+const LAB_DATABASE: &str = "lab";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowChanges {
+    pub inserted: u64,
+    pub updated: u64,
+    pub deleted: u64,
+}
+
+impl RowChanges {
+    pub fn total(self) -> u64 {
+        self.inserted + self.updated + self.deleted
+    }
+
+    pub fn add(&mut self, other: Self) {
+        self.inserted += other.inserted;
+        self.updated += other.updated;
+        self.deleted += other.deleted;
+    }
+}
+
+/// The changed rows of one table. Those of a partitioned table are counted for each partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableChanges {
+    /// None if its name is unknown.
+    pub database: Option<String>,
+    /// With its schema. None stands for all of the database's tables whose names are unknown.
+    pub table: Option<String>,
+    #[serde(flatten)]
+    pub rows: RowChanges,
+}
+
+impl TableChanges {
+    /// Adds these changes to a list that has each table once, in the order of their names.
+    pub fn add_to(self, tables: &mut Vec<Self>) {
+        match tables.binary_search_by(|other| (&other.database, &other.table).cmp(&(&self.database, &self.table))) {
+            Ok(index) => tables[index].rows.add(self.rows),
+            Err(index) => tables.insert(index, self),
+        }
+    }
+
+    /// Such as "public.accounts: 1 inserted, 2 updated".
+    pub fn describe(&self) -> String {
+        let table = self.table.as_deref().unwrap_or("a table whose name is unknown");
+        let database = match self.database.as_deref() {
+            Some(LAB_DATABASE) => String::new(),
+            Some(name) => format!(" in database {name}"),
+            None => " in another database".to_owned(),
+        };
+
+        let kinds = [
+            (self.rows.inserted, "inserted"),
+            (self.rows.updated, "updated"),
+            (self.rows.deleted, "deleted"),
+        ];
+        let changed = kinds.iter().filter(|(rows, _)| *rows > 0);
+        let counts = joined(changed.map(|(rows, kind)| format!("{rows} {kind}")), ", ");
+        format!("{table}{database}: {counts}")
+    }
+}
+
+/// Describes the tables with the most changes.
+pub fn describe_tables(tables: &[TableChanges]) -> String {
+    if tables.is_empty() {
+        return "only DDL or TRUNCATE".to_owned();
+    }
+
+    let mut tables: Vec<&TableChanges> = tables.iter().collect();
+    tables.sort_by_key(|table| std::cmp::Reverse(table.rows.total()));
+    let mut parts: Vec<String> = tables.iter().take(MAX_NAMED).map(|table| table.describe()).collect();
+    if tables.len() > MAX_NAMED {
+        parts.push(format!(
+            "and {}",
+            count_with_noun((tables.len() - MAX_NAMED) as u64, "more table")
+        ));
+    }
+    parts.join("; ")
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    /// It is only unique within one timeline, because the ids are used again after a fork.
+    pub xid: u32,
+    /// Where its commit record is.
+    pub lsn: Lsn,
+    pub tables: Vec<TableChanges>,
+    /// The statement that committed it, if that went through the lab. The model adds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statement: Option<String>,
+    /// Whether the lab saw the server's answer to that statement.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_acknowledged: bool,
+}
+
+/// The default is a count of which nothing is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionCount {
+    /// The transactions that aren't the lab's own.
+    pub transactions: u64,
+    /// Their rows, without those of catalogs and TOAST tables.
+    pub tables: Vec<TableChanges>,
+    /// The last [`MAX_LISTED`] of them, the oldest first.
+    pub latest: Vec<Transaction>,
+    /// The committed writes of the lab's clients.
+    pub client_writes: u64,
+    /// False if some of the WAL is gone or couldn't be read, so that there may be more.
+    pub is_exact: bool,
+}
+
+impl TransactionCount {
+    /// The count of WAL that is known to have no transaction.
+    pub fn zero() -> Self {
+        Self {
+            is_exact: true,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the count of later WAL.
+    pub(crate) fn add(&mut self, later: Self) {
+        self.transactions += later.transactions;
+        self.client_writes += later.client_writes;
+        self.is_exact &= later.is_exact;
+        for table in later.tables {
+            table.add_to(&mut self.tables);
+        }
+        self.latest.extend(later.latest);
+        self.latest.drain(..self.latest.len().saturating_sub(MAX_LISTED));
+    }
+
+    pub fn rows(&self) -> u64 {
+        self.tables.iter().map(|table| table.rows.total()).sum()
+    }
+
+    /// Whether there are transactions that aren't the lab's own, or may be.
+    pub fn may_have_transactions(&self) -> bool {
+        self.transactions > 0 || !self.is_exact
+    }
+
+    /// Whether nobody has committed anything, not even the lab's clients.
+    pub fn is_nothing(&self) -> bool {
+        !self.may_have_transactions() && self.client_writes == 0
+    }
+
+    fn lower_bound_prefix(&self) -> &'static str {
+        if self.is_exact { "" } else { "at least " }
+    }
+
+    /// Such as "at least 2 committed transactions (public.accounts: 4 updated)". None if there are none.
+    pub fn describe_transactions(&self) -> Option<String> {
+        let prefix = self.lower_bound_prefix();
+        let transactions = count_with_noun(self.transactions, "committed transaction");
+        (self.transactions > 0).then(|| format!("{prefix}{transactions} ({})", describe_tables(&self.tables)))
+    }
+
+    /// The transactions and the writes of the lab's clients, as the object of "has" or "discards".
+    pub fn describe(&self) -> String {
+        let writes = (self.client_writes > 0).then(|| {
+            let writes = count_with_noun(self.client_writes, "write");
+            format!("{}{writes} from the lab's clients", self.lower_bound_prefix())
+        });
+        match (self.describe_transactions(), writes) {
+            (Some(transactions), Some(writes)) => format!("{transactions} and {writes}"),
+            (Some(transactions), None) => transactions,
+            (None, Some(writes)) if self.is_exact => writes,
+            (None, Some(writes)) => format!("{writes} and an unknown number of other transactions"),
+            (None, None) if self.is_exact => "no committed transaction".to_owned(),
+            (None, None) => "an unknown number of transactions".to_owned(),
+        }
+    }
+}

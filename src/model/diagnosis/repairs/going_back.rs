@@ -1,0 +1,115 @@
+//! The first steps of the repair that keeps the challenger. Once that is the primary, the former one gets the ordinary
+//! fix.
+
+use super::Sides;
+use crate::cluster::command::{Command, HandoverCommand, PowerAction, ShellLine};
+use crate::cluster::log::known_errors::START_SERVER;
+use crate::cluster::log::known_errors::standby_fixes::{DUMP_RUNNING, REBUILD};
+use crate::cluster::symptom::Symptom;
+use crate::diagnosis::explanation::{OtherRepair, rejoin};
+use crate::diagnosis::findings::{Cause, Finding};
+use crate::{Model, Node};
+
+impl Sides<'_> {
+    /// A clean shutdown waits until each connected standby reports exactly the primary's last position. One that is
+    /// ahead of the primary never does.
+    fn would_hang_at_shutdown(self) -> bool {
+        self.is_after_restore && !self.primary.is_down()
+    }
+
+    fn is_challenger_up_as_primary(self) -> bool {
+        self.challenger.is_running() && self.challenger.is_primary()
+    }
+}
+
+impl Model<'_> {
+    /// The lab commands that bring the challenger closer to being the primary, the best one first.
+    pub(super) fn steps_back(self, sides: Sides) -> Vec<Command> {
+        let Sides {
+            primary, challenger, ..
+        } = sides;
+        let power = |action: PowerAction, node: &Node| action.command_for(node.name.clone());
+        if sides.is_challenger_up_as_primary() {
+            // A rejoin of the primary needs a single server to copy.
+            let third = self.rival_primaries().find(|rival| rival.name != challenger.name);
+            let step = match third {
+                _ if !primary.is_down() => HandoverCommand::Fence(primary.name.clone()).into(),
+                Some(third) => HandoverCommand::Fence(third.name.clone()).into(),
+                None => rejoin(&primary.name).into(),
+            };
+            return vec![step];
+        }
+
+        // An election chooses the standby with the most WAL, and repoints the others.
+        let is_unfit =
+            |node: &Node| node.is_standby() && (node.history == primary.history || self.is_overwritten(node));
+        let can_elect = sides.is_after_restore && challenger.is_responding() && !self.members().any(is_unfit);
+        let failover = can_elect.then(|| HandoverCommand::Failover { allow_loss: false }.into());
+
+        let step = if self.detector.auto.is_some() {
+            HandoverCommand::AutoFailover(None).into()
+        } else if primary.is_frozen() || sides.would_hang_at_shutdown() {
+            power(PowerAction::Kill, primary)
+        } else if !primary.is_down() {
+            power(PowerAction::Stop, primary)
+        } else if challenger.is_frozen() {
+            power(PowerAction::Thaw, challenger)
+        } else if challenger.is_down() {
+            power(PowerAction::Start, challenger)
+        } else {
+            HandoverCommand::Promote(challenger.name.clone()).into()
+        };
+        failover.into_iter().chain([step]).collect()
+    }
+
+    pub(super) fn repair_going_back(self, sides: Sides) -> OtherRepair {
+        let is_busy = self.primary_may_change() || self.active_commands().any(|command| command.facts().is_rejoin());
+        let mut steps = self.steps_back(sides).into_iter().filter(|_| !is_busy);
+        OtherRepair {
+            keeps: sides.challenger.name.clone(),
+            fix: self.shell_lines_back(sides),
+            lab_command: steps.find_map(|step| self.valid_command_towards(step)),
+        }
+    }
+
+    fn shell_lines_back(self, sides: Sides) -> Vec<ShellLine> {
+        let Sides {
+            primary, challenger, ..
+        } = sides;
+        if sides.is_challenger_up_as_primary() {
+            let finding = Finding {
+                peer: Some(&challenger.name),
+                ..Finding::new(primary, Symptom::SecondPrimary, Cause::OwnHistory)
+            };
+            let mut lines = self.fill_commands(&finding, REBUILD, &self.values_of(&finding));
+            if self.discard(primary, challenger).is_some() {
+                self.save_first(primary, &mut lines);
+            }
+            return lines;
+        }
+        if primary.is_frozen() || challenger.is_frozen() {
+            return Vec::new();
+        }
+
+        let stop = if sides.would_hang_at_shutdown() {
+            "pg_ctl stop -m immediate"
+        } else {
+            "pg_ctl stop"
+        };
+        let steps = [
+            (!primary.is_down(), primary, stop),
+            (challenger.is_down(), challenger, START_SERVER),
+            // The restored primary's WAL may have reached it meanwhile, and then the promotion crashes.
+            (
+                sides.is_after_restore && challenger.is_responding(),
+                challenger,
+                DUMP_RUNNING,
+            ),
+            (challenger.is_standby(), challenger, "pg_ctl promote"),
+        ];
+        let needed = steps.into_iter().filter(|(is_needed, ..)| *is_needed);
+        needed
+            .map(|(_, node, script)| ShellLine::new(&node.name, script))
+            .collect()
+    }
+}

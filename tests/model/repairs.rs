@@ -1,0 +1,202 @@
+//! Which of two histories the advice keeps, and that every place which gives advice agrees.
+
+use replab_model::Lsn;
+use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
+use replab_model::cluster::nodes::setup::Setup;
+use replab_model::cluster::symptom::Symptom;
+use replab_model::commands::admit::confirmation_warning;
+use replab_model::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
+use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+
+use crate::screens::{picture, view};
+use crate::support::simulated::{Lab, name, sample, standby};
+use crate::timeline::story::Story;
+
+const fn stopped(own_rows: u64) -> SideFacts {
+    SideFacts {
+        has_data: true,
+        is_working: false,
+        has_clients: false,
+        own_rows,
+        may_have_more: false,
+    }
+}
+
+const fn working(own_rows: u64) -> SideFacts {
+    SideFacts {
+        is_working: true,
+        ..stopped(own_rows)
+    }
+}
+
+const fn in_use(own_rows: u64) -> SideFacts {
+    SideFacts {
+        has_clients: true,
+        ..working(own_rows)
+    }
+}
+
+const fn or_more(side: SideFacts) -> SideFacts {
+    SideFacts {
+        may_have_more: true,
+        ..side
+    }
+}
+
+#[test]
+fn the_rule_keeps_the_primary_that_the_clients_use() {
+    use Reason::{HasClients, Larger, LosesNothing, OnlyChoice};
+    use Side::{Challenger, Primary};
+
+    let emptied = SideFacts {
+        has_data: false,
+        ..stopped(0)
+    };
+    // The primary, the challenger, whether the promotion was an accident, whether going back is possible.
+    for (primary, challenger, is_accidental, can_go_back, expected) in [
+        (in_use(0), stopped(70), false, true, (Primary, HasClients)),
+        (in_use(3), working(70), false, true, (Primary, HasClients)),
+        (in_use(3), working(70), true, true, (Primary, HasClients)),
+        (in_use(0), working(70), true, true, (Challenger, LosesNothing)),
+        (or_more(in_use(0)), working(70), true, true, (Primary, HasClients)),
+        (working(70), in_use(3), true, true, (Challenger, HasClients)),
+        (stopped(3), stopped(70), false, true, (Challenger, Larger)),
+        (stopped(70), working(3), false, true, (Primary, Larger)),
+        (stopped(3), stopped(3), false, true, (Primary, Larger)),
+        (stopped(0), or_more(stopped(0)), false, true, (Challenger, Larger)),
+        (stopped(3), working(70), false, false, (Primary, OnlyChoice)),
+        (emptied, stopped(1), false, true, (Challenger, OnlyChoice)),
+    ] {
+        let facts = Facts {
+            primary,
+            challenger,
+            is_accidental,
+            can_go_back,
+        };
+        assert_eq!(choose(&facts), expected, "{facts:?}");
+    }
+}
+
+/// Plays these commands with a paused writer. p and s1 then have so many rows of the user's, or unreadable WAL.
+fn after(commands: &str, [on_p, on_s1]: [Option<u64>; 2]) -> Lab {
+    let mut story = Story::new(2);
+    story.lab.own_rows = [(name("p"), on_p), (name("s1"), on_s1)].into();
+    story.run(2).command("pause").run(1);
+    for command in commands.split("; ") {
+        match command.strip_prefix("promote ") {
+            Some(node) => story.promote(node),
+            None => story.command(command),
+        };
+        story.run(2);
+    }
+    story.run(2);
+    story.lab
+}
+
+/// The first advice about p and s1, with `save NODE` for a dump.
+fn first_advice(lab: &Lab) -> String {
+    let mut advice = lab.model.first_group().advice().into_iter();
+    let command = advice.find(|command| !command.facts().repoints).unwrap();
+    node_saved_by(&command).map_or(command.to_string(), |node| format!("save {node}"))
+}
+
+const FAILOVER: &str = "kill p; promote s1";
+
+#[test]
+fn mistakes_get_these_repairs() {
+    let both_down = "kill p; promote s1; stop s1";
+    // The server that the first repair keeps, and its first command.
+    for (commands, rows, expected) in [
+        (FAILOVER, [Some(70), Some(0)], ("s1", "save p")),
+        (FAILOVER, [Some(70), Some(3)], ("s1", "save p")),
+        (FAILOVER, [None, Some(3)], ("s1", "save p")),
+        ("kill p; promote s1; start p", [Some(70), Some(0)], ("s1", "fence p")),
+        ("promote s1", [Some(70), Some(0)], ("p", "fence s1")),
+        ("promote s1", [Some(70), Some(3)], ("s1", "fence p")),
+        ("target p; promote s1", [Some(3), Some(70)], ("p", "fence s1")),
+        (both_down, [Some(70), Some(3)], ("p", "start p")),
+    ] {
+        let lab = after(commands, rows);
+        let repairs = lab.model.first_group().repairs().unwrap();
+        let advice = first_advice(&lab);
+        let found = (repairs.list[0].keeps.name.as_str(), advice.as_str());
+        assert_eq!(found, expected, "{commands}: {rows:?}");
+
+        // Each repair says what the other side has.
+        for repair in &repairs.list {
+            let discarded = match &repair.discards {
+                None => Some(0),
+                Some(Discard::Counted(count)) => count.is_exact.then(|| count.rows()),
+                Some(Discard::Uncounted) => panic!("{commands}: {} isn't counted", repair.rebuilds.name),
+            };
+            let expected = rows[usize::from(repair.rebuilds.name == name("s1"))];
+            assert_eq!(discarded, expected, "{commands}: {rows:?}");
+        }
+    }
+}
+
+#[test]
+fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
+    let mut lab = after(FAILOVER, [Some(70), Some(3)]);
+    let model = lab.model.first_group();
+    let why = lab.model.status().nodes.remove(0).problems.remove(0);
+    assert!(why.explanation.contains("70 inserted") && why.explanation.contains("3 inserted"));
+    assert!(why.fix[0].script.contains("pg_dumpall"), "{:?}", why.fix);
+    assert_eq!(why.other_repair.unwrap().keeps, name("p"));
+
+    let dialog = confirmation_warning(model, &"rejoin p".parse().unwrap());
+    let key_line = |lab: &Lab| {
+        picture(&lab.model, &view(), (120, 30))
+            .lines()
+            .last()
+            .unwrap()
+            .to_owned()
+    };
+    assert!(!key_line(&lab).contains("rejoin"), "{}", key_line(&lab));
+    lab.command("heal");
+    let texts = lab.model.shared.journal.entries().map(|entry| entry.text.clone());
+    let offer = texts.rev().find(|text| text.contains("`rejoin p`")).unwrap();
+    for text in [dialog, offer] {
+        assert!(text.contains("70 inserted") && text.contains("`why p`"), "{text}");
+    }
+
+    lab.command_ok(&why.lab_command.unwrap().to_string());
+    assert_eq!(first_advice(&lab), "rejoin p");
+    assert!(
+        key_line(&lab).contains("rejoin, losing writes  Y "),
+        "{}",
+        key_line(&lab)
+    );
+}
+
+#[test]
+fn there_is_only_one_repair_if_the_old_primary_has_nothing_of_its_own() {
+    let lab = after(FAILOVER, [Some(0), Some(3)]);
+    assert!(lab.model.first_group().repairs().is_none());
+    assert_eq!(first_advice(&lab), "rejoin p");
+}
+
+#[test]
+fn only_a_primary_that_restarts_from_older_data_has_gone_back() {
+    for (checkpoint, has_gone_back) in [(4_000, true), (9_000, false)] {
+        let mut lab = Lab::opened(1, None, 0);
+        lab.finish_startup();
+        lab.observe("p", sample(Role::Primary, 9_000));
+        lab.observe("s1", standby(9_000));
+        lab.command_ok("stop p");
+        lab.wait_ms(1_000);
+        lab.state("p", NodeState::Running);
+        let restarted = Sample {
+            start_epoch_us: 1_000_000,
+            checkpoint: Some(Lsn(checkpoint)),
+            setup: Some(Setup::default()),
+            ..sample(Role::Primary, checkpoint + 120)
+        };
+        lab.observe("p", restarted);
+
+        let group = lab.model.first_group();
+        let findings = group.findings_of(group.node(&name("p")).unwrap());
+        let is_found = findings.iter().any(|finding| finding.symptom == Symptom::WentBack);
+        assert_eq!(is_found, has_gone_back, "{checkpoint}");
+    }
+}

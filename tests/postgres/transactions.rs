@@ -1,0 +1,228 @@
+//! The user's own transactions beyond a fork: the lab counts them, and its advice saves them.
+
+mod random;
+
+use replab_model::Model;
+use replab_model::cluster::failover::transactions::TransactionCount;
+use replab_model::cluster::journal::{EntryKind, Tone};
+use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::statements::StatementState;
+use replab_model::diagnosis::explanation::Diagnosis;
+use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+use replab_model::diagnosis::situation::Situation;
+
+use crate::support::harness::{Harness, name};
+
+everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
+    lost_transactions_are_listed_with_their_statements [as_processes: Short];
+    the_advice_saves_the_rows_of_a_stopped_primary [as_processes: Short, in_docker_18: Extended];
+    the_only_running_copy_is_counted_and_saved [in_docker_18: Extended];
+    missing_wal_makes_the_count_unknown;
+    a_switchover_loses_no_transaction;
+    a_standby_with_a_recovery_target_is_not_switched_to;
+}
+
+const CREATE: &str = "CREATE TABLE public.mine (id int)";
+const INSERT: &str = "INSERT INTO public.mine SELECT generate_series(1, 70)";
+/// Prints how many rows of `mine` the dump has.
+const ROWS_IN_DUMP: &str = r"sed -n '/^COPY public.mine/,/^\\\./p' ~/dump.* | grep -c '^[0-9]'";
+
+async fn until_caught_up(harness: &mut Harness, standby: &str) {
+    let end = harness.psql("p", "SELECT pg_current_wal_insert_lsn()").await;
+    let has_it = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
+    // The position may be that of an open transaction, whose WAL only a later commit flushes.
+    harness
+        .psql("p", "SELECT pg_logical_emit_message(true, 'test', '')")
+        .await;
+    harness.until_psql(standby, &has_it, "t").await;
+}
+
+/// Waits until the lab has counted, by itself, what a rejoin of this node would discard.
+async fn until_counted(harness: &mut Harness, node: &str) -> TransactionCount {
+    let counted = |model: Model| match model.discard_of_rejoin(&name(node))? {
+        Discard::Counted(count) => Some(count),
+        Discard::Uncounted => None,
+    };
+    harness.until("the count", counted).await
+}
+
+async fn create_table_and_cut(harness: &mut Harness) {
+    harness.psql("p", CREATE).await;
+    until_caught_up(harness, "s1").await;
+    harness.command("cut p | s1 s2").await;
+}
+
+fn first_problem(model: Model, node: &str) -> Option<Diagnosis> {
+    let node = model.node(&name(node))?;
+    let findings = model.findings_of(node);
+    let problem = findings.iter().find(|finding| finding.is_problem())?;
+    Some(model.diagnose(problem))
+}
+
+/// Runs the lab command that `why` shows, which has to save the node's 70 rows. Only then does the advice rejoin it.
+async fn follow_advice_to_save(harness: &mut Harness, node: &str) {
+    let advised = |model: Model| first_problem(model, node)?.lab_command;
+    let command = harness.until("a lab command", advised).await;
+    assert_eq!(node_saved_by(&command), Some(name(node)), "{command}");
+    harness.command(&command.to_string()).await;
+
+    harness.listen();
+    assert_eq!(harness.try_shell(node, ROWS_IN_DUMP).await.unwrap(), "70");
+    let next = harness.until("the next lab command", advised).await;
+    assert_eq!(next.to_string(), format!("rejoin {node}"));
+}
+
+async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness) {
+    create_table_and_cut(&mut harness).await;
+    harness.psql("p", INSERT).await;
+    for sql in [
+        "BEGIN",
+        "UPDATE mine SET id = 0 WHERE id < 3",
+        "COMMIT",
+        "BEGIN",
+        "DELETE FROM mine",
+        "ROLLBACK",
+    ] {
+        harness.command(&format!("sql p:one {sql}")).await;
+    }
+
+    // This one commits in the WAL, but gets no answer.
+    harness
+        .psql("p", "ALTER SYSTEM SET synchronous_standby_names = s1")
+        .await;
+    harness.psql("p", "SELECT pg_reload_conf()").await;
+    harness.until_psql("p", "SHOW synchronous_standby_names", "s1").await;
+    let blocked = "DELETE FROM mine WHERE id = 70";
+    let origin = replab_model::cluster::command::CommandOrigin::User;
+    let command = format!("sql p {blocked}").parse().unwrap();
+    harness.session.submit(command, origin).unwrap();
+    let is_blocked = |model: Model| model.is_waiting_for_standby(model.shared.statements.back().unwrap());
+    harness.until_true("the blocked commit", is_blocked).await;
+
+    harness.command("kill p").await;
+    let has_failed = |model: Model| matches!(model.shared.statements.back().unwrap().state, StatementState::Failed(_));
+    harness.until_true("the lost connection", has_failed).await;
+    harness.command("promote s1").await;
+    let in_state_line = |model: Model| match model.situation() {
+        Situation::LostWrites(Some(failover), _) => failover.transactions,
+        _ => None,
+    };
+    assert_eq!(harness.until("the state line", in_state_line).await.transactions, 3);
+    harness.assert_entry(EntryKind::TransactionsCounted(name("p")), Tone::Warn);
+
+    // The count outlasts the WAL that it came from.
+    for command in ["heal", "rejoin p", "verify"] {
+        harness.command(command).await;
+    }
+    let verification = harness.model().verification.clone().unwrap();
+    assert!(verification.lost == 0 && verification.has_loss());
+    let count = verification.lost_transactions.as_ref().unwrap();
+    let listed = count.latest.iter();
+    let listed: Vec<_> = listed
+        .map(|one| {
+            (
+                one.tables[0].rows.total(),
+                one.statement.as_deref(),
+                one.is_acknowledged,
+            )
+        })
+        .collect();
+    let transfer = "BEGIN; UPDATE mine SET id = 0 WHERE id < 3; COMMIT";
+    assert_eq!(
+        listed,
+        [(70, None, false), (2, Some(transfer), true), (1, Some(blocked), false)]
+    );
+    harness.close().await;
+}
+
+async fn the_advice_saves_the_rows_of_a_stopped_primary(mut harness: Harness) {
+    create_table_and_cut(&mut harness).await;
+    harness.psql("p", INSERT).await;
+    for command in ["kill p", "failover", "heal"] {
+        harness.command(command).await;
+    }
+
+    assert_eq!(until_counted(&mut harness, "p").await.rows(), 70);
+    follow_advice_to_save(&mut harness, "p").await;
+    harness.command("rejoin p").await;
+    assert_eq!(harness.try_shell("p", ROWS_IN_DUMP).await.unwrap(), "70");
+    harness.close().await;
+}
+
+/// s1 has rows that the promoted s2 lacks, and p is down.
+async fn the_only_running_copy_is_counted_and_saved(mut harness: Harness) {
+    harness.psql("p", CREATE).await;
+    until_caught_up(&mut harness, "s2").await;
+    harness.command("stop s2").await;
+    harness.psql("p", INSERT).await;
+    until_caught_up(&mut harness, "s1").await;
+    for command in ["kill p", "shell s2 pg_ctl start && pg_ctl promote"] {
+        harness.command(command).await;
+    }
+    let is_promoted = |model: Model| model.primary == Some(name("s2"));
+    harness.until_true("the promotion", is_promoted).await;
+    let conninfo = "host=$S2_HOST port=$S2_PORT user=replab_repl application_name=s1";
+    let settings = format!(
+        r#"-c "ALTER SYSTEM SET primary_conninfo = '{conninfo}'" -c "ALTER SYSTEM SET primary_slot_name = ''""#
+    );
+    harness
+        .command(&format!("shell s1 psql {settings} && pg_ctl reload"))
+        .await;
+
+    assert_eq!(until_counted(&mut harness, "s1").await.rows(), 70);
+    harness.until_mentioned("`rejoin s1`").await;
+    let journal = harness.journal();
+    let mut offers = journal.lines().filter(|line| line.contains("`rejoin s1`"));
+    assert!(offers.all(|line| line.contains("`why ")), "{journal}");
+
+    // The command that saves the rows of a stopped primary also works on a stopped standby.
+    harness.command("stop s1").await;
+    harness.listen();
+    let of_p = |model: Model| first_problem(model, "p")?.lab_command?.shell_line();
+    let dump = harness.until("the dump of a stopped server", of_p).await;
+    harness.try_shell("s1", &dump.script).await.unwrap();
+    assert_eq!(harness.try_shell("s1", ROWS_IN_DUMP).await.unwrap(), "70");
+    harness.close().await;
+}
+
+async fn missing_wal_makes_the_count_unknown(mut harness: Harness) {
+    create_table_and_cut(&mut harness).await;
+    harness.psql("p", INSERT).await;
+    for command in ["kill p", "shell p rm $PGDATA/pg_wal/0*", "failover", "verify"] {
+        harness.command(command).await;
+    }
+
+    let count = until_counted(&mut harness, "p").await;
+    assert_eq!((count.transactions, count.is_exact), (0, false));
+    let lost = harness.model().verification.clone().unwrap().lost_transactions;
+    assert!(lost.as_ref().is_none_or(|count| !count.is_exact), "{lost:?}");
+    harness.close().await;
+}
+
+async fn a_switchover_loses_no_transaction(mut harness: Harness) {
+    harness.psql("p", &format!("{CREATE}; {INSERT}")).await;
+    for command in ["switchover s1", "sql s1 DELETE FROM mine", "switchover p", "verify"] {
+        harness.command(command).await;
+    }
+    assert_eq!(harness.model().lost_transactions(), Some(TransactionCount::zero()));
+    harness.close().await;
+}
+
+/// A promotion before the target has been reached would stop the standby with a FATAL error.
+async fn a_standby_with_a_recovery_target_is_not_switched_to(mut harness: Harness) {
+    harness
+        .psql("s1", "ALTER SYSTEM SET recovery_target_name = 'never'")
+        .await;
+    harness.command("restart s1").await;
+    let has_warning = |model: Model| {
+        let node = model.node(&name("s1")).unwrap();
+        let findings = model.findings_of(node);
+        node.is_responding() && findings.iter().any(|finding| !finding.is_problem())
+    };
+    harness.until_true("the warning", has_warning).await;
+
+    harness.try_command("switchover s1").await.unwrap_err();
+    assert_eq!(harness.psql("s1", "SELECT pg_is_in_recovery()").await, "t");
+    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
+    harness.close().await;
+}
