@@ -18,11 +18,12 @@ use super::secret::Secret;
 use super::sql::{self, rows::TextRows};
 use super::wire::{Login, Wire, WireError, row_values};
 
+mod commit_ids;
+
 /// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that
 /// proves a rollback.
 const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
-const MESSAGE_LEVEL: &str = "client_min_messages";
 /// A procedure may commit any number of transactions, and only the first ones are kept.
 const MAX_XIDS: usize = 1_000;
 
@@ -101,8 +102,8 @@ const TERMINATE: &[u8] = b"X\0\0\0\x04";
 #[derive(Debug)]
 pub struct Console {
     wire: Wire,
-    /// Whether the server sends its debug messages only because [`Control::open_traced_console`] has asked for them.
-    hides_debug_messages: bool,
+    is_traced: bool,
+    state: SessionState,
     execution: Execution,
 }
 
@@ -110,7 +111,8 @@ impl From<Wire> for Console {
     fn from(wire: Wire) -> Self {
         Self {
             wire,
-            hides_debug_messages: false,
+            is_traced: false,
+            state: SessionState::Idle,
             execution: Execution::default(),
         }
     }
@@ -157,23 +159,9 @@ impl Control {
         rights: Privileges<'_>,
         statement_timeout: Duration,
     ) -> Result<Console, ControlError> {
-        self.log_in(rights, statement_timeout, Vec::new()).await
-    }
-
-    /// The same, for a session whose [`Console::execution`] has the ids of the transactions that it commits.
-    ///
-    /// No function returns such an id after the commit, and a query for it would change the user's transaction. But the
-    /// server names it in a debug message just before each commit, and so before any wait for a standby.
-    pub async fn open_traced_console(
-        &self,
-        rights: Privileges<'_>,
-        statement_timeout: Duration,
-    ) -> Result<Console, ControlError> {
-        let settings = vec![(MESSAGE_LEVEL, "debug5")];
-        Ok(Console {
-            hides_debug_messages: true,
-            ..self.log_in(rights, statement_timeout, settings).await?
-        })
+        let wire = self.log_in(rights, &statement_timeout.as_millis().to_string()).await;
+        let wire = wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))?;
+        Ok(wire.into())
     }
 
     /// Opens a session with the defaults of this role and database, except that it finds only PostgreSQL's own functions.
@@ -193,23 +181,9 @@ impl Control {
         Ok(Wire::connect(&login).await?.into())
     }
 
-    async fn log_in(
-        &self,
-        rights: Privileges<'_>,
-        statement_timeout: Duration,
-        mut settings: Vec<(&str, &str)>,
-    ) -> Result<Console, ControlError> {
-        let timeout = statement_timeout.as_millis().to_string();
-        settings.push(("datestyle", "iso"));
-        let settings = [&settings[..], &[("statement_timeout", &timeout)]].concat();
-        let wire = self.try_logins(rights, settings).await;
-        Ok(wire
-            .map_err(|error| ControlError::from(error).while_connecting(self.address()))?
-            .into())
-    }
-
     /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
-    async fn try_logins(&self, rights: Privileges<'_>, mut settings: Vec<(&str, &str)>) -> Result<Wire, WireError> {
+    async fn log_in(&self, rights: Privileges<'_>, timeout: &str) -> Result<Wire, WireError> {
+        let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
         let (user, application, passwords, databases) = match rights {
             Privileges::Owner => {
                 // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
@@ -263,10 +237,29 @@ impl Control {
 }
 
 impl Console {
+    /// Makes [`Self::execution`] list the transactions that each text commits.
+    #[must_use]
+    pub fn traced(self) -> Self {
+        Self {
+            is_traced: true,
+            ..self
+        }
+    }
+
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
     pub async fn run(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
+        if let Some(preparation) = commit_ids::preparation(text, self.state).filter(|_| self.is_traced) {
+            let answer = self.run_text(preparation, limits).await?;
+            if answer.unfinished {
+                return Ok(answer);
+            }
+            self.is_traced = !commit_ids::mentions_level(text);
+        }
+        self.run_text(text, limits).await
+    }
+
+    async fn run_text(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
         let mut answer = QueryResponse::default();
-        self.hides_debug_messages &= !mentions_message_level(text);
         self.execution = Execution::default();
         let started = Instant::now();
         let result = tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text, limits, &mut answer)).await;
@@ -319,6 +312,7 @@ impl Console {
                         Some(b'E') => SessionState::Failed,
                         _ => SessionState::Idle,
                     };
+                    self.state = answer.session_state;
                     return Ok(());
                 }
                 // COPY FROM STDIN: there is nothing to send (manual, "COPY Operations").
@@ -330,8 +324,8 @@ impl Console {
                 b'N' => {
                     let notice = parse_error_fields(frame.body);
                     let xids = &mut self.execution.xids;
-                    xids.extend(committed_xid(&notice).filter(|_| xids.len() < MAX_XIDS));
-                    if !self.hides_debug_messages || !matches!(notice.severity.as_str(), "DEBUG" | "LOG") {
+                    xids.extend(commit_ids::committed_xid(&notice).filter(|_| xids.len() < MAX_XIDS));
+                    if !self.is_traced || !matches!(notice.severity.as_str(), "DEBUG" | "LOG") {
                         answer.messages.push(ServerMessage::Notice(notice));
                     }
                 }
@@ -349,21 +343,6 @@ impl From<WireError> for ControlError {
             other @ WireError::Protocol(_) => Self::Malformed(other.to_string()),
         }
     }
-}
-
-/// Whether this SQL may show or set the level of messages, which a traced console has changed.
-pub fn mentions_message_level(text: &str) -> bool {
-    text.to_ascii_lowercase().contains(MESSAGE_LEVEL)
-}
-
-/// The id in a message such as `CommitTransaction(1) name: unnamed; ... xid/subid/cid: 735/1/0`. A transaction that
-/// has written nothing has the id 0.
-fn committed_xid(notice: &ServerError) -> Option<u32> {
-    if notice.routine != "ShowTransactionStateRec" || !notice.message.starts_with("CommitTransaction(") {
-        return None;
-    }
-    let (_, ids) = notice.message.rsplit_once("xid/subid/cid: ")?;
-    ids.split('/').next()?.parse().ok().filter(|xid| *xid != 0)
 }
 
 fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse) {

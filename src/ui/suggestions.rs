@@ -175,6 +175,11 @@ fn finished_command(entry: &JournalEntry) -> Option<&Command> {
 }
 
 fn makes_sense(suggestion: &Suggestion, lab: &Lab) -> bool {
+    // Only the repairs know what to do with the user's own rows.
+    let has_rows_at_stake = lab.iter().any(|model| model.holder_of_users_rows().is_some());
+    if has_rows_at_stake && suggestion.command != Command::VERIFY {
+        return false;
+    }
     all_hold(&suggestion.needs, lab) && would_accept(lab, &suggestion.command)
 }
 
@@ -225,16 +230,23 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::lines(buf, area, prose::wrap_spans(&spans, width, 1));
 
     let last_row = widgets::last_row(area);
-    let dismissal = line![span!(theme.key; "X"), span!(theme.dim; " hides this ")];
+    // While the console has the keys, none of these would reach the lab.
+    let is_typing = view.is_typing();
+    let dismissal = if is_typing {
+        Line::default()
+    } else {
+        line![span!(theme.key; "X"), span!(theme.dim; " hides this ")]
+    };
     let available = width - dismissal.width() - 2;
     widgets::draw_right_aligned(buf, last_row, dismissal);
 
     if all.is_done() {
         widgets::line(buf, last_row, span!(theme.good; " ✔ Done"));
     } else if let Some(Suggestion { command, .. }) = current {
-        let mut how = capitalize(&instructions_for(command, model, view));
+        let first = if is_typing { "after `Esc`, " } else { "" };
+        let mut how = capitalize(&format!("{first}{}", instructions_for(command, model, view)));
         if prose::width(&how.replace('`', "")) > available {
-            how = format!("Type `:{command}`");
+            how = capitalize(&format!("{first}type `:{command}`"));
         }
         widgets::line(
             buf,

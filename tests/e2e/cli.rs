@@ -136,8 +136,9 @@ fn expectations_decide_the_exit_code() {
 }
 
 /// What a report of a lab without chaos has at its top: fields are added, never changed or removed.
-const REPORT_KEYS: [&str; 24] = [
+const REPORT_KEYS: [&str; 25] = [
     "report_version",
+    "lost_transactions",
     "replab",
     "scenario",
     "verdict",

@@ -380,7 +380,7 @@ fn one_notes_terminal_follows_a_whole_class() {
     class.until_text("AS total");
     notes.keys("\r");
     class.until("the answer as a table", |s| {
-        (s.contains("┃ total") && s.contains("┃ 42")).then_some(())
+        (s.contains("\ntotal") && s.contains("\n42")).then_some(())
     });
     notes.keys("\x1b");
     notes.until_text(&notes_at(0).state);

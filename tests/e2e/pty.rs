@@ -135,7 +135,7 @@ pub fn play_until_failover(env: &TestEnv, mut terminal: Terminal) {
     terminal.command("thaw s1");
     terminal.until_text(phrases::ALL_IS_WELL);
     terminal.keys(":");
-    terminal.until_text(phrases::EMPTY_PROMPT);
+    terminal.until_text(phrases::PROMPT_KEYS);
     terminal.keys("kill p");
     terminal.until_text(": kill p");
     terminal.keys("\r");
@@ -267,7 +267,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.keys("~");
     terminal.until_text("that key does nothing here");
     terminal.keys(":");
-    terminal.until_text(phrases::EMPTY_PROMPT);
+    terminal.until_text(phrases::PROMPT_KEYS);
     terminal.keys("frezze s1");
     terminal.until_text(": frezze s1");
     terminal.keys("\r");

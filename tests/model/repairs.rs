@@ -7,8 +7,9 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::confirmation_warning;
 use replab_model::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
 use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+use replab_ui::input::keys::Key;
 
-use crate::screens::{picture, view};
+use crate::screens::{picture, press, view};
 use crate::support::simulated::{Lab, name, sample, standby};
 use crate::timeline::story::Story;
 
@@ -167,6 +168,20 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
         "{}",
         key_line(&lab)
     );
+}
+
+#[test]
+fn a_failover_past_the_users_rows_asks_first() {
+    for (on_p, asks) in [(70, true), (0, false)] {
+        let lab = after("kill p; promote s1; follow s2 s1; stop s1", [Some(on_p), Some(3)]);
+        let mut view = view();
+        let intents = press(&mut view, &lab.model, Key::Char('O'));
+        assert_eq!(
+            (intents.is_empty(), view.windows.len()),
+            (asks, usize::from(asks)),
+            "{on_p}"
+        );
+    }
 }
 
 #[test]

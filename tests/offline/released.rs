@@ -330,6 +330,25 @@ fn values(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
     }
 }
 
+/// Since 0.5.0, the advice dumps a stopped server's rows before it rejoins that server, unless they have been counted.
+fn without_dumps(mut report: Value) -> Value {
+    let nodes = report.get_mut("status").and_then(Value::as_array_mut);
+    let problems = nodes
+        .into_iter()
+        .flatten()
+        .filter_map(|node| node.get_mut("problems")?.as_array_mut());
+    for problem in problems.flatten() {
+        if problem["fix"][0]["script"]
+            .as_str()
+            .is_some_and(|script| script.contains("pg_dumpall"))
+        {
+            let dump = problem["fix"].as_array_mut().unwrap().remove(0);
+            problem["lab_command"] = json!(format!("rejoin {}", dump["node"].as_str().unwrap()));
+        }
+    }
+    report
+}
+
 /// Asserts that `today` has every value of a file that a release wrote.
 fn assert_same_values(released_file: &str, today: &Value) {
     let released: Value = serde_json::from_slice(&fs::read(released_file).unwrap()).unwrap();
@@ -337,6 +356,7 @@ fn assert_same_values(released_file: &str, today: &Value) {
     values(&released, "", &mut expected);
     // The default rule was `last` until 0.5.0.
     expected.retain(|path, value| path != "/attempt" || value != "last");
+    let today = &without_dumps(today.clone());
     let changed = expected
         .iter()
         .filter(|(path, value)| today.pointer(path) != Some(value));

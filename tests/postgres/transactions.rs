@@ -17,6 +17,10 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     lost_transactions_are_listed_with_their_statements [as_processes: Short];
     the_advice_saves_the_rows_of_a_stopped_primary [as_processes: Short, in_docker_18: Extended];
     the_only_running_copy_is_counted_and_saved [in_docker_18: Extended];
+    the_rows_of_an_unlogged_table_are_saved;
+    rows_that_a_delayed_standby_has_not_replayed_are_saved;
+    a_restored_primarys_commits_are_not_taken_for_its_standbys;
+    tracing_changes_nothing_for_the_users_sql;
     missing_wal_makes_the_count_unknown;
     a_switchover_loses_no_transaction;
     a_standby_with_a_recovery_target_is_not_switched_to;
@@ -182,6 +186,124 @@ async fn the_only_running_copy_is_counted_and_saved(mut harness: Harness) {
     let dump = harness.until("the dump of a stopped server", of_p).await;
     harness.try_shell("s1", &dump.script).await.unwrap();
     assert_eq!(harness.try_shell("s1", ROWS_IN_DUMP).await.unwrap(), "70");
+    harness.close().await;
+}
+
+async fn the_rows_of_an_unlogged_table_are_saved(mut harness: Harness) {
+    harness.psql("p", &CREATE.replace("TABLE", "UNLOGGED TABLE")).await;
+    harness.psql("p", INSERT).await;
+    until_caught_up(&mut harness, "s1").await;
+    for command in ["stop p", "failover"] {
+        harness.command(command).await;
+    }
+
+    assert_eq!(until_counted(&mut harness, "p").await.unlogged_tables, ["public.mine"]);
+    follow_advice_to_save(&mut harness, "p").await;
+    harness.close().await;
+}
+
+/// After its restart, s2 doesn't show that it has received them.
+async fn rows_that_a_delayed_standby_has_not_replayed_are_saved(mut harness: Harness) {
+    harness.psql("p", CREATE).await;
+    for standby in ["s1", "s2"] {
+        until_caught_up(&mut harness, standby).await;
+    }
+    harness
+        .psql("s2", "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
+        .await;
+    harness.command("restart s2").await;
+    harness.command("stop s1").await;
+    harness.psql("p", INSERT).await;
+    let end = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await;
+    harness
+        .until_psql("s2", &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
+        .await;
+    for command in [
+        "kill p",
+        "stop s2",
+        "start s1",
+        "promote s1",
+        "rejoin p",
+        "shell s2 pg_ctl start",
+    ] {
+        harness.command(command).await;
+    }
+
+    let stops_it = |model: Model| {
+        first_problem(model, "s2")?
+            .lab_command
+            .filter(|command| command.to_string() == "stop s2")
+    };
+    harness.until("the first step", stops_it).await;
+    assert_eq!(until_counted(&mut harness, "s2").await.rows(), 70);
+    harness.command("stop s2").await;
+    follow_advice_to_save(&mut harness, "s2").await;
+
+    harness.command("rejoin s2").await;
+    let (.., rejoined) = harness.model().rejoins.last().cloned().unwrap();
+    assert_eq!(rejoined.discarded_transactions.unwrap().rows(), 70);
+    harness.close().await;
+}
+
+/// p keeps its timeline's number, so its new WAL overwrites the 70 rows in that of s1.
+async fn a_restored_primarys_commits_are_not_taken_for_its_standbys(mut harness: Harness) {
+    harness.psql("p", CREATE).await;
+    harness
+        .command("shell p pg_ctl stop && cp -R $PGDATA ~/copy && pg_ctl start")
+        .await;
+    harness.psql("p", INSERT).await;
+    until_caught_up(&mut harness, "s1").await;
+    harness
+        .command("shell p pg_ctl stop && rm -r $PGDATA/* && cp -R ~/copy/. $PGDATA && pg_ctl start")
+        .await;
+    until_counted(&mut harness, "s1").await;
+
+    let before = harness.psql("s1", "SELECT pg_last_wal_replay_lsn()").await;
+    harness.psql("p", "INSERT INTO mine VALUES (1), (2), (3)").await;
+    harness.psql("p", "SELECT pg_switch_wal()").await;
+    harness
+        .until_psql("s1", &format!("SELECT pg_last_wal_receive_lsn() > '{before}'"), "t")
+        .await;
+    for command in ["kill p", "start p", "verify"] {
+        harness.command(command).await;
+    }
+    // The lab may have been too late to read them.
+    let count = until_counted(&mut harness, "s1").await;
+    assert!(
+        matches!((count.rows(), count.is_exact), (70, _) | (0, false)),
+        "{count:?}"
+    );
+    harness.close().await;
+}
+
+/// With debug messages, each of these loops would exceed the statement timeout.
+async fn tracing_changes_nothing_for_the_users_sql(mut harness: Harness) {
+    harness.psql("p", CREATE).await;
+    let body =
+        "BEGIN FOR i IN 1..50000 LOOP BEGIN INSERT INTO mine VALUES (i); EXCEPTION WHEN others THEN END; END LOOP; END";
+    harness.command(&format!("sql p DO $$ {body} $$")).await;
+    harness.command("sql p:one SELECT 1").await;
+    harness
+        .psql(
+            "p",
+            &format!("CREATE PROCEDURE public.fill() LANGUAGE plpgsql AS $$ {body} $$"),
+        )
+        .await;
+    for command in [
+        "sql p CALL fill()",
+        "sql p:one CALL fill()",
+        "sql p DROP PROCEDURE fill",
+    ] {
+        harness.command(command).await;
+    }
+
+    harness.command("sql p:two SELECT 1").await;
+    harness.command("sql p:two SHOW client_min_messages").await;
+    let (_, result) = harness.model().shared.sql.clone().unwrap();
+    assert_eq!(
+        (result.rows, result.notices),
+        (vec![vec![Some("notice".to_owned())]], Vec::new())
+    );
     harness.close().await;
 }
 

@@ -90,7 +90,6 @@ phrases! {
         CANNOT_SUSPEND = "replab can't be suspended here";
     }
     "src/model/cluster/command.rs" {
-        EMPTY_PROMPT = "type a command";
         DID_YOU_MEAN = "did you mean `{}`";
     }
     "src/model/commands/admit.rs" {
@@ -263,10 +262,11 @@ phrases! {
     "src/ui/windows/share.rs" {
         STOP_SHARING = "stops sharing";
     }
-    "src/ui/windows/sql.rs" {
-        SQL_OVERLAY = "the SQL window";
-        SQL_KEYS = "Enter runs";
-        SQL_ANSWERED = "answered:";
+    "src/ui/view.rs" {
+        SQL_OVERLAY = "the SQL console";
+    }
+    "src/ui/panels/console/sql.rs" {
+        SQL_KEYS = "other node";
     }
     "tests/diagnostics/what-runs.txt" {
         S1_NEEDS_THAW = "s1 is frozen; `thaw s1` first";

@@ -389,7 +389,7 @@ impl Terminal {
     #[track_caller]
     pub fn command(&mut self, text: &str) {
         self.keys(":");
-        self.until_text(phrases::EMPTY_PROMPT);
+        self.until_text(phrases::PROMPT_KEYS);
         self.keys(text);
         self.until_text(&format!(": {text}"));
         self.keys("\r");

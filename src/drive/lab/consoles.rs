@@ -15,7 +15,7 @@ use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::cluster::nodes::statements::Execution;
 use replab_model::{NodeName, lock_ignoring_poison};
-use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage, mentions_message_level};
+use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use replab_pg::control::ControlError;
 use replab_pg::sql::learner;
 use tokio::sync::{mpsc, oneshot};
@@ -79,21 +79,14 @@ pub(crate) async fn run_console_sql(
 async fn run_sql_once(op: &Operation, sql: &Sql, rights: Privileges<'_>, is_watched: bool) -> Result<SqlResult> {
     let mut limits = QueryLimits::default();
     let control = op.lab.control_connection(&sql.node)?;
-    let open = async {
-        if mentions_message_level(&sql.text) {
-            control.open_console(rights, limits.time).await
-        } else {
-            control.open_traced_console(rights, limits.time).await
-        }
-    };
-    let Ok(console) = timeout(limits.time, open).await else {
+    let Ok(console) = timeout(limits.time, control.open_console(rights, limits.time)).await else {
         let limit = limits.time.as_secs();
         return Err(Failure::Other(format!(
             "timed out after {limit} s without an answer to the login, so the statement was not run"
         )));
     };
 
-    let mut console = console?;
+    let mut console = console?.traced();
     if is_watched {
         limits.time = SESSION_STATEMENT_TIMEOUT;
     }
@@ -226,10 +219,11 @@ async fn open_session(
     let opened = timeout(
         QueryLimits::default().time,
         lab.control_connection(node)?
-            .open_traced_console(rights, SESSION_STATEMENT_TIMEOUT),
+            .open_console(rights, SESSION_STATEMENT_TIMEOUT),
     )
     .await;
     let console = opened.map_err(|_| Failure::Other(format!("{node} isn't accepting connections")))??;
+    let console = console.traced();
 
     let (sender, mut requests) = mpsc::channel(1);
     let mut consoles = lock_ignoring_poison(&lab.consoles);

@@ -3,6 +3,7 @@
 
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, MemberCommand};
+use crate::cluster::failover::wal_counts;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
@@ -92,6 +93,7 @@ impl CommandHandler for MemberCommand {
             Self::Rejoin { node, .. } => {
                 let effects = rejoin::adopt_running_primary(model);
                 rejoin::warn_of_timeline_id_clash(model, node);
+                wal_counts::record_discard(model, node);
                 return effects;
             }
             Self::Add { name, from } => add_node_to_model(model, name, from.clone().or_else(|| model.primary.clone())),

@@ -97,6 +97,13 @@ impl<'a> Model<'a> {
         Some(Repairs { list, reason, sides })
     }
 
+    /// The challenger, if it is known to have transactions that aren't the lab's own.
+    pub fn holder_of_users_rows(self) -> Option<&'a Node> {
+        let sides = self.sides()?;
+        let own = self.transactions_only_on(sides.challenger, sides.primary)?;
+        (own.transactions > 0).then_some(sides.challenger)
+    }
+
     /// The lab commands of the repairs that the key line doesn't offer now. Their keys work all the same.
     pub fn other_repair_commands(self) -> Vec<Command> {
         let Some(repairs) = self.repairs() else {
@@ -144,7 +151,7 @@ impl<'a> Model<'a> {
         let (own_rows, may_have_more) = match &repair.discards {
             None => (0, false),
             Some(Discard::Uncounted) => (0, true),
-            Some(Discard::Counted(count)) => (size_of(count), !count.is_exact),
+            Some(Discard::Counted(count)) => (size_of(count), count.may_have_uncounted_rows()),
         };
         SideFacts {
             has_data: repair.rebuilds.has_sampled_data(),

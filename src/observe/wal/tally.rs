@@ -139,6 +139,7 @@ pub(super) struct Tally {
     /// Whether a transaction may have begun before the scan.
     is_any_partial: bool,
     is_overwritten: bool,
+    unlogged_tables: Vec<String>,
 }
 
 impl Tally {
@@ -159,6 +160,11 @@ impl Tally {
             latest: VecDeque::new(),
             is_any_partial: false,
             is_overwritten: false,
+            unlogged_tables: plan
+                .catalogs
+                .iter()
+                .flat_map(|database| database.unlogged_tables.clone())
+                .collect(),
         }
     }
 
@@ -330,6 +336,7 @@ impl Tally {
             latest: self.latest.iter().map(listed).collect(),
             client_writes: self.client_writes,
             is_exact: !self.is_any_partial,
+            unlogged_tables: self.unlogged_tables,
         };
         ScanResult {
             needs_earlier_wal: self.is_any_partial || count.tables.iter().any(|table| table.table.is_none()),

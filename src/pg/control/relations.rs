@@ -22,6 +22,8 @@ pub struct DatabaseCatalog {
     /// The oid and the name of each schema.
     pub schemas: Vec<(u32, String)>,
     pub relations: Vec<Relation>,
+    /// With their schemas.
+    pub unlogged_tables: Vec<String>,
 }
 
 impl Control {
@@ -36,9 +38,11 @@ impl Control {
     async fn database_catalog(&self, oid: u32, name: &str) -> Result<DatabaseCatalog, ControlError> {
         let read = async |session: &ControlSession| {
             let schemas = session.query_first_column(sql::relations::SCHEMAS).await?;
-            Ok((schemas, session.query_first_column(sql::relations::TABLES).await?))
+            let tables = session.query_first_column(sql::relations::TABLES).await?;
+            let unlogged_tables = session.query_first_column(sql::relations::UNLOGGED_TABLES).await?;
+            Ok((schemas, tables, unlogged_tables))
         };
-        let (schemas, tables) = match self.with_session_in(name, read).await {
+        let (schemas, tables, unlogged_tables) = match self.with_session_in(name, read).await {
             Err(why) if name == sql::DATABASE => return Err(why),
             rows => rows.unwrap_or_default(),
         };
@@ -49,6 +53,7 @@ impl Control {
             name: name.to_owned(),
             schemas: schemas.map(|(oid, name)| (oid, name.to_owned())).collect(),
             relations: tables.iter().filter_map(|row| parse_relation(row)).collect(),
+            unlogged_tables,
         })
     }
 }

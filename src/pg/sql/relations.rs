@@ -10,3 +10,6 @@ pub(crate) const SCHEMAS: &str = "SELECT oid || ' ' || nspname FROM pg_namespace
 pub(crate) const TABLES: &str = "\
 SELECT concat_ws(' ', oid, coalesce(nullif(relfilenode, 0), pg_relation_filenode(oid), 0), relnamespace, relname)
 FROM pg_class WHERE relkind IN ('r', 't', 'm') AND relpersistence <> 't'";
+
+pub(crate) const UNLOGGED_TABLES: &str = "\
+SELECT relnamespace::regnamespace || '.' || relname FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u' ORDER BY 1";

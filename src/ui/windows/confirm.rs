@@ -266,7 +266,8 @@ fn can_keep_servers(model: Model) -> bool {
 }
 
 /// Whether to ask first: for what can't be undone, for the promotion of a standby that is behind another one, and for a
-/// failover from a primary that is working. If a lesson asks for such a command, the warning would only answer its question.
+/// failover from a primary that is working, or past the user's rows. If a lesson asks for such a command, the warning
+/// would only answer its question.
 fn needs_confirmation(model: Model, command: &Command) -> bool {
     let is_behind = |node| {
         model
@@ -274,11 +275,11 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
             .iter()
             .any(|(_, lead_bytes)| *lead_bytes > NEGLIGIBLE_WAL_BYTES)
     };
-    let kills_working_primary = command.is_failover()
-        && model.patroni.is_none()
-        && model.waiting_election().is_none()
-        && model.primary_node().is_some_and(Node::accepts_writes);
-    let is_risky_promotion = command.promoted_standby().is_some_and(is_behind) || kills_working_primary;
+    let has_rows_at_stake =
+        model.primary_node().is_some_and(Node::accepts_writes) || model.holder_of_users_rows().is_some();
+    let is_risky_failover =
+        command.is_failover() && model.patroni.is_none() && model.waiting_election().is_none() && has_rows_at_stake;
+    let is_risky_promotion = command.promoted_standby().is_some_and(is_behind) || is_risky_failover;
     command.facts().needs_confirmation || (is_risky_promotion && !is_asked_for(model, command))
 }
 

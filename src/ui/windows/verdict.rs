@@ -178,7 +178,7 @@ fn lines_of_transaction(transaction: &Transaction, width: usize, theme: &Theme) 
     };
     let spans = [
         span!(theme.dim; "{} xid {} ", transaction.lsn, transaction.xid),
-        span!(theme.warn; "{state} "),
+        span!(theme.warn; "{state} · "),
         Span::raw(describe_tables(&transaction.tables)),
     ];
     let mut lines = prose::wrap_spans(&spans, width, 2);

@@ -463,7 +463,7 @@ impl<S: Screen> Learner<S> {
             Act::Command(command) => {
                 self.leave_shell();
                 self.terminal.keys(":");
-                self.terminal.until_text(phrases::EMPTY_PROMPT);
+                self.terminal.until_text(phrases::PROMPT_KEYS);
                 self.terminal.keys(command);
                 self.terminal.until_text(&format!(": {command}"));
                 self.terminal.keys("\r");

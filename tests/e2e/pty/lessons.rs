@@ -70,8 +70,8 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
             terminal.until_text(phrases::SQL_KEYS);
             terminal.keys("\x1b[A");
             terminal.keys("\r");
-            terminal.until_text(phrases::SQL_ANSWERED);
-            terminal.keys("\x1b");
+            // The console makes way for the next text.
+            terminal.until_no(phrases::SQL_KEYS);
         }
         (Some(key), Some(_)) if !how.contains(phrases::CHOOSE_IN_WINDOW) => terminal.keys(&key.to_string()),
         (_, Some(command)) => terminal.command(command),

@@ -151,7 +151,9 @@ fn a_standby_past_the_fork_is_rejoined_not_repointed() {
     lab.groups[0].nodes[0].state = NodeState::Frozen;
     let s2 = sample_of(&mut lab, 2);
     s2.replayed = Some(Lsn(s2.wal.0 + 100));
-    assert!(key_line(&lab, &view(), (80, 24)).starts_with(" j rejoin s2 "));
+    // Its WAL hasn't been counted, so the rejoin begins with a dump.
+    let line = key_line(&lab, &view(), (80, 24));
+    assert!(line.starts_with(" Y how to save the rows on s2 "), "{line}");
     assert_eq!(lab.first_group().lags()[0].behind, None);
 }
 

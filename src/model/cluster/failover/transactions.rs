@@ -120,6 +120,9 @@ pub struct TransactionCount {
     pub client_writes: u64,
     /// False if some of the WAL is gone or couldn't be read, so that there may be more.
     pub is_exact: bool,
+    /// The unlogged tables of a primary. Their rows are in no WAL, and so on no other server.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlogged_tables: Vec<String>,
 }
 
 impl TransactionCount {
@@ -139,6 +142,7 @@ impl TransactionCount {
         for table in later.tables {
             table.add_to(&mut self.tables);
         }
+        self.unlogged_tables.extend(later.unlogged_tables);
         self.latest.extend(later.latest);
         self.latest.drain(..self.latest.len().saturating_sub(MAX_LISTED));
     }
@@ -152,9 +156,14 @@ impl TransactionCount {
         self.transactions > 0 || !self.is_exact
     }
 
+    /// Whether the server may have rows of the user's that this count doesn't include.
+    pub fn may_have_uncounted_rows(&self) -> bool {
+        !self.is_exact || !self.unlogged_tables.is_empty()
+    }
+
     /// Whether nobody has committed anything, not even the lab's clients.
     pub fn is_nothing(&self) -> bool {
-        !self.may_have_transactions() && self.client_writes == 0
+        self.transactions == 0 && self.client_writes == 0 && !self.may_have_uncounted_rows()
     }
 
     fn lower_bound_prefix(&self) -> &'static str {
@@ -168,8 +177,21 @@ impl TransactionCount {
         (self.transactions > 0).then(|| format!("{prefix}{transactions} ({})", describe_tables(&self.tables)))
     }
 
-    /// The transactions and the writes of the lab's clients, as the object of "has" or "discards".
+    /// All that it has found, as the object of "has" or "discards".
     pub fn describe(&self) -> String {
+        let unlogged = match self.unlogged_tables.as_slice() {
+            [] => return self.describe_commits(),
+            [table] => format!("any rows in the unlogged table {table}"),
+            [first, ..] => format!("any rows in unlogged tables, such as {first}"),
+        };
+        if self.may_have_transactions() || self.client_writes > 0 {
+            format!("{}, and {unlogged}", self.describe_commits())
+        } else {
+            unlogged
+        }
+    }
+
+    fn describe_commits(&self) -> String {
         let writes = (self.client_writes > 0).then(|| {
             let writes = count_with_noun(self.client_writes, "write");
             format!("{}{writes} from the lab's clients", self.lower_bound_prefix())

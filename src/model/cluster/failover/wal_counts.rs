@@ -136,6 +136,10 @@ pub struct WalCounts {
     pending: Vec<NodeName>,
     /// How many transactions the journal has reported for each server.
     reported: BTreeMap<NodeName, u64>,
+    /// What each rejoining server is about to discard. Its history changes before the rejoin ends.
+    discarding: BTreeMap<NodeName, TransactionCount>,
+    /// When the primary first started on each of its histories, in microseconds since 1970.
+    first_starts_us: BTreeMap<usize, i64>,
 }
 
 impl Group {
@@ -160,8 +164,9 @@ impl Group {
                 until: if let Reach::Until(end) = reach { Some(end) } else { None },
                 history: history.clone(),
             };
-            // A responding standby shows how much it has.
-            let is_known_to_end = node.is_responding() && node.is_standby();
+            // After a restart, a standby only shows how much WAL it has once it has replayed that, and receives more.
+            let has_receiver = node.sample.as_ref().is_some_and(|sample| sample.receiver.is_some());
+            let is_known_to_end = node.is_responding() && has_receiver;
             if !is_known_to_end || self.reach_of_node(node, timeline) > Some(Reach::Until(range.from)) {
                 ranges.push((timeline, range));
             }
@@ -420,7 +425,8 @@ impl Model<'_> {
             ranges: ranges.into_iter().map(|(_, range)| range).collect(),
             catalog_node: catalog.name.clone(),
             catalog_fork: histories.and_then(|(own, theirs)| self.fork_between(own, theirs)),
-            overwritten_since_us: restored_primary.and_then(|primary| Some(primary.sample.as_ref()?.start_epoch_us)),
+            overwritten_since_us: restored_primary
+                .and_then(|primary| self.wal_counts.first_starts_us.get(&primary.history?).copied()),
         })
     }
 
@@ -452,6 +458,12 @@ impl Model<'_> {
 
 /// Starts the readings that are due. None starts during a failover, which they could only delay.
 pub(crate) fn request_due_counts(model: &mut ModelMut) -> Vec<Effect> {
+    let primary = model.primary_node().filter(|primary| primary.is_responding());
+    if let Some((history, sample)) = primary.and_then(|primary| primary.history.zip(primary.sample.as_ref())) {
+        let start_us = sample.start_epoch_us;
+        model.wal_counts.first_starts_us.entry(history).or_insert(start_us);
+    }
+
     let view = model.view();
     if view.timelines.len() < 2 || view.is_changing_primary() || view.shared.is_resetting() {
         return Vec::new();
@@ -489,9 +501,27 @@ pub(crate) fn on_reading(model: &mut ModelMut, name: &NodeName, reading: WalRead
             took_ms: reading.took_us / 1_000,
         };
         count.wal.count.is_exact &= count.wal.end >= known_end(&node, &range);
+        // On a standby, unlogged tables are empty. A primary has them once, on its last timeline.
+        if !node.is_primary() || range.until.is_some() {
+            count.wal.count.unlogged_tables.clear();
+        }
         store(&mut model.wal_counts.counts, &node, count);
     }
     report_count(model, &node);
+    if model.view().pending_start_of(name).is_some() {
+        record_discard(model, name);
+    }
+}
+
+/// Call this when a rejoin begins. It keeps what the server is about to discard.
+pub(crate) fn record_discard(model: &mut ModelMut, name: &NodeName) {
+    let view = model.view();
+    let servers = view.node(name).zip(view.primary_node());
+    let count = servers.and_then(|(node, source)| view.transactions_only_on(node, source));
+    match count {
+        Some(count) => model.wal_counts.discarding.insert(name.clone(), count),
+        None => model.wal_counts.discarding.remove(name),
+    };
 }
 
 /// How far the server's last sample shows its WAL to go in this range. A reading that ends earlier has missed some.
@@ -549,6 +579,11 @@ fn report_count(model: &mut ModelMut, node: &Node) {
 }
 
 impl WalCounts {
+    /// What a finished rejoin has discarded; None if that wasn't counted.
+    pub(crate) fn take_discard(&mut self, node: &NodeName) -> Option<TransactionCount> {
+        self.discarding.remove(node)
+    }
+
     /// Call this when a server's data has been replaced, so that its next transactions beyond a fork are reported.
     pub(crate) fn forget_report(&mut self, node: &NodeName) {
         self.reported.remove(node);

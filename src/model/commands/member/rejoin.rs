@@ -81,6 +81,9 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
             (_, Some(rival)) => {
                 format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first")
             }
+            _ if model.repairs().is_some() => {
+                format!("{name} was the last primary, and another server has commits of its own; ask `why` first")
+            }
             _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
         });
     }
@@ -177,10 +180,8 @@ pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
 pub(super) fn on_rejoined(model: &mut ModelMut, id: OpId, name: &NodeName, output: &OpOutput) {
     let OpOutput::Rejoined(rejoined) = output else { return };
     let old_write_target = model.write_target_name().cloned();
-    let servers = model.node(name).zip(model.node(&rejoined.source));
-    let transactions = servers.and_then(|(node, source)| model.transactions_only_on(node, source));
     let rejoined = Rejoined {
-        discarded_transactions: transactions,
+        discarded_transactions: model.wal_counts.take_discard(name),
         ..rejoined.clone()
     };
     roles::set_standby_of(model, name, &rejoined.source);

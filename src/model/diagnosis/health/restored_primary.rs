@@ -26,7 +26,15 @@ impl<'a> Model<'a> {
                  or restarting it would lose them."
             )
         } else {
-            format!("{name} still has WAL from after that point, and so can't follow it.")
+            let timeline = |node: &Node| node.sample.as_ref().map(|sample| sample.timeline);
+            let urgency = if timeline(ahead) == timeline(node) {
+                format!(
+                    " If {primary}'s new WAL reaches it, it can't be promoted any more, so ask again just before you do that."
+                )
+            } else {
+                String::new()
+            };
+            format!("{name} still has WAL from after that point, and so can't follow it.{urgency}")
         };
         let text = format!("It has started from older data, such as a restored backup. {consequence}");
         let fork = self.primary_changes.last().and_then(|change| change.fork);

@@ -72,16 +72,21 @@ impl Model<'_> {
         }
     }
 
+    /// The shell commands that replace a node's data with a copy of `source`.
+    pub(super) fn rebuild_lines(self, node: &Node, source: &Node) -> Vec<ShellLine> {
+        let finding = Finding {
+            peer: Some(&source.name),
+            ..Finding::new(node, Symptom::SecondPrimary, Cause::OwnHistory)
+        };
+        self.fill_commands(&finding, REBUILD, &self.values_of(&finding))
+    }
+
     fn shell_lines_back(self, sides: Sides) -> Vec<ShellLine> {
         let Sides {
             primary, challenger, ..
         } = sides;
         if sides.is_challenger_up_as_primary() {
-            let finding = Finding {
-                peer: Some(&challenger.name),
-                ..Finding::new(primary, Symptom::SecondPrimary, Cause::OwnHistory)
-            };
-            let mut lines = self.fill_commands(&finding, REBUILD, &self.values_of(&finding));
+            let mut lines = self.rebuild_lines(primary, challenger);
             if self.discard(primary, challenger).is_some() {
                 self.save_first(primary, &mut lines);
             }

@@ -18,7 +18,7 @@ impl Discard {
     /// The lab's clients only write throwaway rows, so the lab commands don't stop to save those.
     fn is_worth_saving(&self) -> bool {
         match self {
-            Self::Counted(count) => count.may_have_transactions(),
+            Self::Counted(count) => count.transactions > 0 || count.may_have_uncounted_rows(),
             Self::Uncounted => true,
         }
     }

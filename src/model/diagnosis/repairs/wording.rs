@@ -7,7 +7,7 @@ use crate::cluster::command::{Command, PowerAction, ShellLine};
 use crate::cluster::log::known_errors::standby_fixes::STOP_SERVER;
 use crate::cluster::log::known_errors::{Remedy, START_SERVER};
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::Diagnosis;
+use crate::diagnosis::explanation::{Diagnosis, rejoin};
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::{Model, Node, NodeName};
 
@@ -61,8 +61,19 @@ impl<'a> Model<'a> {
         format!("`rejoin {name}` {effect}, but discards {discard}. `why {asked}` shows how to save that first")
     }
 
-    /// What failing over from a primary that is accepting writes would leave behind.
+    /// What a failover would leave behind: on a primary that is accepting writes, or else on the server that has the
+    /// user's rows.
     pub(crate) fn warn_of_failover_from(self, primary: &Node) -> String {
+        if let Some(holder) = self.holder_of_users_rows().filter(|_| !primary.accepts_writes()) {
+            let name = &holder.name;
+            return format!(
+                "{name} has rows of yours that {} lacks, and a failover may promote a standby without them. `why {}` shows \
+                 the repairs, and what each discards.",
+                primary.name,
+                self.node_to_ask(name)
+            );
+        }
+
         let name = &primary.name;
         let repairs = self.repairs();
         let going_back = repairs
@@ -85,6 +96,7 @@ impl<'a> Model<'a> {
 
     /// Makes a fix save what it discards, and say so. Adds the other repair if there are two.
     pub(in crate::diagnosis) fn apply_repairs(self, finding: &Finding<'a>, diagnosis: &mut Diagnosis) {
+        self.rebuild_standby_with_own_rows(finding, diagnosis);
         let rebuilt = self.node_rebuilt_by(finding, diagnosis);
         let discard = rebuilt.and_then(|node| self.discard_of_rejoin(&node.name));
         if let Some(node) = rebuilt.filter(|_| discard.is_some() && diagnosis.remedy == Remedy::Rebuild)
@@ -109,6 +121,32 @@ impl<'a> Model<'a> {
             }
             (_, None) => {}
         }
+    }
+
+    /// Whatever else is wrong with a standby that has transactions of its own, starting or repointing it won't do. It could
+    /// even drop those that it hasn't replayed.
+    fn rebuild_standby_with_own_rows(self, finding: &Finding<'a>, diagnosis: &mut Diagnosis) {
+        let node = finding.node;
+        let is_about_standby = finding.is_problem() && finding.subject == Subject::Node && node.is_standby();
+        let has_fix = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
+        if !is_about_standby || has_fix || !(node.is_down() || node.is_responding()) || self.patroni.is_some() {
+            return;
+        }
+        let Some(primary) = self.group.primary_node().filter(|primary| primary.accepts_writes()) else {
+            return;
+        };
+        let own = self.transactions_only_on(node, primary);
+        if own.is_none_or(|count| count.transactions == 0) || self.server_ahead_of_restored_primary().is_some() {
+            return;
+        }
+
+        diagnosis.explanation += &format!(
+            " {} also has commits that {} lacks, so it must be rebuilt.",
+            node.name, primary.name
+        );
+        diagnosis.fix = self.rebuild_lines(node, primary);
+        diagnosis.lab_command = self.valid_command_towards(rejoin(&node.name).into());
+        diagnosis.remedy = Remedy::Rebuild;
     }
 
     /// The node whose data a diagnosis replaces, by hand or in the lab.

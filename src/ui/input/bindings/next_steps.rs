@@ -44,6 +44,8 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     let mut steps: Vec<NextStep> = Vec::new();
     for (index, command) in advice.iter().enumerate() {
         match repair_step(model, command) {
+            // It would repeat the key for saving rows, which comes first.
+            Some(step) if step.discards && steps.iter().any(|earlier| earlier.key == ASK_WHY.key) => {}
             Some(step) if steps.iter().all(|earlier| earlier.key != step.key) => steps.push(step),
             // The other steps mustn't seem to come before this one.
             None if index == 0 => steps.push(ASK_WHY),

@@ -250,10 +250,14 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
 /// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_whole_loss`].
 fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, forms: &[String; 2]) -> [String; 2] {
     match loss {
-        Loss::Counted(0) if transactions.is_some_and(|count| !count.may_have_transactions()) => [
-            "nothing was lost this time".to_owned(),
-            "none lost this time".to_owned(),
-        ],
+        Loss::Counted(0)
+            if transactions.is_some_and(|count| count.transactions == 0 && !count.may_have_uncounted_rows()) =>
+        {
+            [
+                "nothing was lost this time".to_owned(),
+                "none lost this time".to_owned(),
+            ]
+        }
         Loss::CountedWithEarlier(_) => forms.clone(),
         Loss::Counted(_) | Loss::Estimated(_) => forms.each_ref().map(|text| format!("{text} this time")),
     }
@@ -263,7 +267,7 @@ fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, 
 /// nothing was lost once those have been counted.
 fn describe_whole_loss(loss: Loss, transactions: Option<&TransactionCount>) -> Option<[String; 2]> {
     let Some(count) = transactions.filter(|count| count.may_have_transactions()) else {
-        return describe_loss(loss, transactions.is_some());
+        return describe_loss(loss, transactions.is_some_and(|count| !count.may_have_uncounted_rows()));
     };
     if count.transactions == 0 {
         let unknown = "other commits are unknown";
