@@ -7,9 +7,11 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::confirmation_warning;
 use replab_model::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
 use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+use replab_report::Report;
 use replab_ui::input::keys::Key;
 
 use crate::screens::{picture, press, view};
+use crate::support::lesson_lab;
 use crate::support::simulated::{Lab, name, sample, standby};
 use crate::timeline::story::Story;
 
@@ -182,6 +184,27 @@ fn a_failover_past_the_users_rows_asks_first() {
             "{on_p}"
         );
     }
+}
+
+#[test]
+fn a_task_hides_the_count() {
+    let mut lab = after(FAILOVER, [Some(70), Some(3)]);
+    let reveals = |lab: &Lab| {
+        let dialog = confirmation_warning(lab.model.first_group(), &"rejoin p".parse().unwrap());
+        let mut view = view();
+        press(&mut view, &lab.model, Key::Char('V'));
+        let report = Report::from_lab(&lab.model).lost_transactions;
+        [
+            dialog.contains("public.mine"),
+            picture(&lab.model, &view, (80, 24)).contains("public.mine"),
+            report.is_some(),
+        ]
+    };
+    assert_eq!(reveals(&lab), [true; 3]);
+
+    let task = "[[step]]\ntask = 'Repair it.'\ngoal = 'state(p) = running'\nhint = ['o']\n[[step]]\nsolution = 1\ndo = 'pause'";
+    lab.model.shared.script = lesson_lab::Lab::live(task, true).model.shared.script;
+    assert_eq!(reveals(&lab), [false; 3]);
 }
 
 #[test]

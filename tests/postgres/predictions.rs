@@ -8,8 +8,7 @@ use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::state::lab::client_id_range_of;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::diagnosis::situation::{Loss, Situation};
+use replab_model::diagnosis::situation::Situation;
 use replab_model::{Model, POSTGRES};
 
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
@@ -364,9 +363,16 @@ async fn a_cancelled_wait_does_not_look_free() {
 
     let successor = fail_over(&mut harness).await;
     assert_eq!(harness.psql(&successor, "SELECT count(*) FROM replab.own").await, "0");
-    let situation = harness.model().situation();
-    assert!(matches!(situation, Situation::LostWrites(Some(_), _)), "{situation:?}");
+    assert_eq!(harness.until("the count", lost_own_rows).await, 1);
     harness.close().await;
+}
+
+/// How many rows of the user's the state line reports as lost.
+fn lost_own_rows(model: Model) -> Option<u64> {
+    match model.situation() {
+        Situation::LostWrites(Some(failover), _) => Some(failover.transactions?.rows()),
+        _ => None,
+    }
 }
 
 /// With `commit off`, a crash loses the commits of up to one interval of the heartbeat, which flushes the WAL.
@@ -409,7 +415,7 @@ async fn commit_off_loses_nothing_in_a_clean_shutdown() {
 }
 
 #[lab_test(short)]
-async fn verify_does_not_vouch_for_commits_that_it_cannot_count() {
+async fn verify_counts_the_commits_that_have_opted_out() {
     let Some(mut harness) = Box::pin(start_lab("standbys")).await else {
         return;
     };
@@ -419,9 +425,6 @@ async fn verify_does_not_vouch_for_commits_that_it_cannot_count() {
     harness.command("verify").await;
 
     assert_eq!(harness.psql(&successor, "SELECT count(*) FROM replab.own").await, "0");
-    let Situation::FailedOver(_, loss) = harness.model().situation() else {
-        panic!("{:?}", harness.model().situation());
-    };
-    assert_eq!(loss, Loss::Estimated(LossEstimate::NothingIfSynchronous));
+    assert_eq!(lost_own_rows(harness.model()), Some(100));
     harness.close().await;
 }

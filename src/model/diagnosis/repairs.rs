@@ -129,8 +129,14 @@ impl<'a> Model<'a> {
 
         // Among several groups, going back to a server that is down is no simple repair.
         let is_offered = |node: &&Node| self.group_name.is_none() || (node.is_running() && node.is_primary());
+        // A second primary has all that its standbys have, even if their counts are more recent.
+        let is_copy_of_rival = |node: &Node| {
+            let mut rivals = self.rival_primaries();
+            node.is_standby() && rivals.any(|rival| rival.history == node.history)
+        };
         // Among equals, the first node wins.
-        let challengers = self.group.nodes.iter().rev().filter(|node| self.is_challenger(node));
+        let nodes = self.group.nodes.iter().rev();
+        let challengers = nodes.filter(|node| self.is_challenger(node) && !is_copy_of_rival(node));
         let challenger = challengers.filter(is_offered).max_by_key(|node| {
             let size = self.transactions_only_on(node, primary).as_ref().map(size_of);
             (self.has_clients(node), size, node.is_primary(), node.wal_position())

@@ -22,8 +22,8 @@ use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::{ExactStep, Group, Lsn, Model, ModelMut, Node, NodeName, Stamp};
 
-/// WAL that is still growing is read again after this time if someone else may have written, and otherwise after the
-/// longer one.
+/// WAL that is still growing is read again after this time if someone else may have written, or if the advice relies on
+/// its having nothing. Otherwise it is read after the longer one.
 const BUSY_PAUSE_MS: u64 = 1_000;
 const IDLE_PAUSE_MS: u64 = 15_000;
 /// The pause is also at least this multiple of the time that the reading took.
@@ -388,7 +388,7 @@ impl Model<'_> {
 
         let others = &self.shared.other_writers;
         let is_busy = others.has_open_shell || others.last_active_at >= Some(stored.started_at);
-        let pause_ms = if is_busy && !stored.has_failed {
+        let pause_ms = if (is_busy || stored.wal.count.is_nothing()) && !stored.has_failed {
             BUSY_PAUSE_MS
         } else {
             IDLE_PAUSE_MS

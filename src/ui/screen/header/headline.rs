@@ -320,12 +320,14 @@ fn describe_loss(loss: Loss, is_all: bool) -> Option<[String; 2]> {
     let (prefix, writes) = lost_writes(loss)?;
     if writes == 0 {
         let probably = if prefix.is_empty() { "" } else { "probably " };
-        let forms = if is_all {
-            ["nothing was lost", "nothing lost"]
+        return Some(if is_all {
+            [format!("{probably}nothing was lost"), format!("{probably}nothing lost")]
         } else {
-            ["the clients lost no write", "no write lost"]
-        };
-        return Some(forms.map(|form| format!("{probably}{form}")));
+            [
+                format!("the clients {probably}lost no write"),
+                format!("{probably}no write lost"),
+            ]
+        });
     }
 
     let are = singular_or_plural(writes, "is", "are");
