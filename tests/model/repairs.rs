@@ -202,7 +202,7 @@ fn a_task_hides_the_count() {
     };
     assert_eq!(reveals(&lab), [true; 3]);
 
-    let task = "[[step]]\ntask = 'Repair it.'\ngoal = 'state(p) = running'\nhint = ['o']\n[[step]]\nsolution = 1\ndo = 'pause'";
+    let task = "[[step]]\ntask = 'Repair it.'\ngoal = 'state(s1) = frozen'\nhint = ['o']\n[[step]]\nsolution = 1\ndo = 'pause'";
     lab.model.shared.script = lesson_lab::Lab::live(task, true).model.shared.script;
     assert_eq!(reveals(&lab), [false; 3]);
 }
