@@ -100,6 +100,8 @@ impl<'a> Model<'a> {
 
     /// The lab command that has to come before this node's rejoin, if there is one.
     pub(in crate::diagnosis) fn saving_before_rejoin(self, node: &Node) -> Option<Command> {
+        // The only primary has nobody to rejoin.
+        self.primary_to_follow().filter(|source| source.name != node.name)?;
         let is_worth_saving = self.discard_of_rejoin(&node.name)?.is_worth_saving();
         let is_due = is_worth_saving && self.patroni.is_none() && !is_saved(node) && !self.has_saving_failed(node);
         is_due.then(|| self.save_command(node))
