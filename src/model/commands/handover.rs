@@ -194,9 +194,8 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     let node = require_node(model, name)?;
 
     // A paused standby is refused later, with the way to resume it.
-    if let Some(target) = node
-        .recovery_target()
-        .filter(|_| model.replay_pause_reason(node).is_none())
+    if let Some(target) = node.recovery_target()
+        && model.replay_pause_reason(node).is_none()
     {
         return Err(format!(
             "{name} has {target}, so it would crash if it were promoted before it gets there. {}",

@@ -118,7 +118,11 @@ impl<'a> Model<'a> {
     }
 
     fn sides(self) -> Option<Sides<'a>> {
-        let primary = self.group.primary_node().filter(|_| self.patroni.is_none())?;
+        if self.patroni.is_some() {
+            return None;
+        }
+
+        let primary = self.group.primary_node()?;
         if let Some(challenger) = self.server_ahead_of_restored_primary() {
             return (!self.is_overwritten(challenger)).then_some(Sides {
                 primary,

@@ -146,7 +146,11 @@ impl Group {
     /// The parts of a server's history that another history lacks, each with the index of its timeline. None if one of
     /// them begins at an unknown position.
     fn ranges_beyond(&self, node: &Node, other: usize) -> Option<Vec<(usize, WalRange)>> {
-        let own = node.history.filter(|_| self.has_own_system_identifier(node))?;
+        if !self.has_own_system_identifier(node) {
+            return None;
+        }
+
+        let own = node.history?;
         let ancestry = self.timeline_ancestry(own);
         let entry = |index: &usize| Some((self.timelines.get(*index)?.id, self.start_of_timeline(*index)?));
         let history: Vec<(u32, Lsn)> = ancestry.iter().map(entry).collect::<Option<_>>()?;
@@ -344,7 +348,10 @@ impl Model<'_> {
     /// The ranges that should be counted on a server: what the primary lacks, or on the primary, what such a server
     /// lacks.
     fn wanted_ranges(self, node: &Node) -> Vec<(usize, WalRange)> {
-        let Some(primary) = self.primary_node().filter(|_| !node.is_restored) else {
+        if node.is_restored {
+            return Vec::new();
+        }
+        let Some(primary) = self.primary_node() else {
             return Vec::new();
         };
         let beyond = |other: &Node| self.ranges_beyond(node, other.history?);
@@ -365,7 +372,10 @@ impl Model<'_> {
     /// Whether a server could be kept instead of the primary: it is a second primary, or may have commits that the
     /// primary lacks.
     pub(crate) fn is_challenger(self, node: &Node) -> bool {
-        let Some(primary) = self.primary_node().filter(|_| self.patroni.is_none()) else {
+        if self.patroni.is_some() {
+            return false;
+        }
+        let Some(primary) = self.primary_node() else {
             return false;
         };
         let is_member = !node.is_restored && self.has_own_system_identifier(node);

@@ -64,7 +64,9 @@ impl<'a> Model<'a> {
     /// What a failover would leave behind: on a primary that is accepting writes, or else on the server that has the
     /// user's rows.
     pub(crate) fn warn_of_failover_from(self, primary: &Node) -> String {
-        if let Some(holder) = self.holder_of_users_rows().filter(|_| !primary.accepts_writes()) {
+        if let Some(holder) = self.holder_of_users_rows()
+            && !primary.accepts_writes()
+        {
             let name = &holder.name;
             return format!(
                 "{name} has rows of yours that {} lacks, and a failover may promote a standby without them. `why {}` shows \
@@ -99,7 +101,9 @@ impl<'a> Model<'a> {
         self.rebuild_standby_with_own_rows(finding, diagnosis);
         let rebuilt = self.node_rebuilt_by(finding, diagnosis);
         let discard = rebuilt.and_then(|node| self.discard_of_rejoin(&node.name));
-        if let Some(node) = rebuilt.filter(|_| discard.is_some() && diagnosis.remedy == Remedy::Rebuild)
+        if let Some(node) = rebuilt
+            && discard.is_some()
+            && diagnosis.remedy == Remedy::Rebuild
             && self.patroni.is_none()
         {
             self.save_first(node, &mut diagnosis.fix);
