@@ -343,7 +343,10 @@ fn without_dumps(mut report: Value) -> Value {
             .is_some_and(|script| script.contains("pg_dumpall"))
         {
             let dump = problem["fix"].as_array_mut().unwrap().remove(0);
-            problem["lab_command"] = json!(format!("rejoin {}", dump["node"].as_str().unwrap()));
+            let node = dump["node"].as_str().unwrap();
+            if problem["lab_command"] == json!(format!("shell {node} {}", dump["script"].as_str().unwrap())) {
+                problem["lab_command"] = json!(format!("rejoin {node}"));
+            }
         }
     }
     report

@@ -2,14 +2,16 @@
 
 mod random;
 
-use replab_model::Model;
 use replab_model::cluster::failover::transactions::TransactionCount;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::statements::StatementState;
+use replab_model::cluster::nodes::topology::Topology;
+use replab_model::commands::admit::confirmation_warning;
 use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
 use replab_model::diagnosis::situation::Situation;
+use replab_model::{Lsn, Model};
 
 use crate::support::harness::{Harness, name};
 
@@ -21,6 +23,10 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     rows_that_a_delayed_standby_has_not_replayed_are_saved;
     a_restored_primarys_commits_are_not_taken_for_its_standbys;
     tracing_changes_nothing_for_the_users_sql;
+    the_dump_of_a_stopped_server_leaves_its_linked_files_alone;
+    a_database_that_cannot_be_asked_makes_the_count_a_lower_bound;
+    damaged_wal_never_gives_an_exact_count;
+    a_dump_does_not_cover_the_rows_that_arrive_after_it;
     missing_wal_makes_the_count_unknown;
     a_switchover_loses_no_transaction;
     a_standby_with_a_recovery_target_is_not_switched_to;
@@ -199,6 +205,73 @@ async fn the_rows_of_an_unlogged_table_are_saved(mut harness: Harness) {
 
     assert_eq!(until_counted(&mut harness, "p").await.unlogged_tables, ["public.mine"]);
     follow_advice_to_save(&mut harness, "p").await;
+    harness.command("rejoin p").await;
+    harness.until_mentioned("public.mine are discarded").await;
+    harness.close().await;
+}
+
+async fn the_dump_of_a_stopped_server_leaves_its_linked_files_alone(mut harness: Harness) {
+    create_table_and_cut(&mut harness).await;
+    harness.listen();
+    let tablespace = r#"mkdir ~/space && psql -c "CREATE TABLESPACE space LOCATION '$HOME/space'""#;
+    harness.try_shell("p", tablespace).await.unwrap();
+    for sql in ["ALTER TABLE public.mine SET TABLESPACE space", "CHECKPOINT", INSERT] {
+        harness.psql("p", sql).await;
+    }
+    let link_wal = "shell p cp -R $PGDATA/pg_wal ~/wal && rm -r $PGDATA/pg_wal && ln -s ~/wal $PGDATA/pg_wal";
+    for command in ["kill p", link_wal, "failover", "heal"] {
+        harness.command(command).await;
+    }
+
+    let checksum = "find ~/space ~/wal -type f | sort | xargs cat | cksum";
+    let before = harness.try_shell("p", checksum).await.unwrap();
+    assert_eq!(until_counted(&mut harness, "p").await.rows(), 70);
+    follow_advice_to_save(&mut harness, "p").await;
+    assert_eq!(harness.try_shell("p", checksum).await.unwrap(), before);
+    harness.close().await;
+}
+
+async fn a_database_that_cannot_be_asked_makes_the_count_a_lower_bound(mut harness: Harness) {
+    harness.psql("p", "CREATE DATABASE shop").await;
+    until_caught_up(&mut harness, "s1").await;
+    harness.listen();
+    let reject =
+        "sed -i -e '1i local shop all reject' -e '1i host shop all all reject' $PGDATA/pg_hba.conf && pg_ctl reload";
+    for node in ["s1", "s2"] {
+        harness.try_shell(node, reject).await.unwrap();
+    }
+    for command in ["stop p", "failover"] {
+        harness.command(command).await;
+    }
+
+    assert!(until_counted(&mut harness, "p").await.may_have_uncounted_rows());
+    harness.close().await;
+}
+
+/// Each of three segments has a transaction, and the middle one is damaged.
+async fn damaged_wal_never_gives_an_exact_count(mut harness: Harness) {
+    create_table_and_cut(&mut harness).await;
+    let mut segments = Vec::new();
+    for _ in 0..3 {
+        harness.psql("p", INSERT).await;
+        segments.push(harness.psql("p", "SELECT pg_walfile_name(pg_switch_wal())").await);
+    }
+    let end = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await;
+    let end: Lsn = end.parse().unwrap();
+    let is_sampled = |model: Model| model.node(&name("p")).unwrap().sample.as_ref().unwrap().wal >= end;
+    harness.until_true("the sample", is_sampled).await;
+
+    let file = format!("$PGDATA/pg_wal/{}", segments[1]);
+    let overwrite = format!("shell p dd if=/dev/zero of={file} bs=1 seek=200 count=50 conv=notrunc");
+    for command in ["kill p", &overwrite, "failover", "verify"] {
+        harness.command(command).await;
+    }
+    let count = until_counted(&mut harness, "p").await;
+    assert_eq!((count.rows(), count.is_exact), (70, false));
+
+    harness.command(&format!("shell p truncate -s 100 {file}")).await;
+    harness.command("verify").await;
+    assert_eq!(until_counted(&mut harness, "p").await, count);
     harness.close().await;
 }
 
@@ -346,5 +419,45 @@ async fn a_standby_with_a_recovery_target_is_not_switched_to(mut harness: Harnes
     harness.try_command("switchover s1").await.unwrap_err();
     assert_eq!(harness.psql("s1", "SELECT pg_is_in_recovery()").await, "t");
     assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
+    harness.close().await;
+}
+
+async fn a_dump_does_not_cover_the_rows_that_arrive_after_it(mut harness: Harness) {
+    harness.psql("p", CREATE).await;
+    until_caught_up(&mut harness, "s1").await;
+    for command in ["cut p s1", "promote s1"] {
+        harness.command(command).await;
+    }
+    let has_rows = |rows: u64| move |model: Model| matches!(model.discard_of_rejoin(&name("s2")), Some(Discard::Counted(count)) if count.rows() == rows);
+    let refers_to_why = |model: Model| confirmation_warning(model, &"rejoin s2".parse().unwrap()).contains("`why ");
+
+    harness.psql("p", INSERT).await;
+    harness.until_true("the first count", has_rows(70)).await;
+    harness.command("shell s2 pg_dumpall -f $(mktemp ~/dump.XXXXXX)").await;
+    assert!(!refers_to_why(harness.model()));
+
+    harness.psql("p", INSERT).await;
+    harness.until_true("the second count", has_rows(140)).await;
+    assert!(refers_to_why(harness.model()));
+    harness.close().await;
+}
+
+#[lab_test(extended, multi_thread, servers = 4)]
+async fn the_lost_transactions_of_one_group_among_several_are_counted() {
+    let topology = Topology::with_primaries(2, 1);
+    let Some(mut harness) = Harness::in_docker(18, topology, WriterPlan::default()).await else {
+        return;
+    };
+    harness.psql("a", CREATE).await;
+    let has_table = "SELECT to_regclass('public.mine') IS NOT NULL";
+    harness.until_psql("a1", has_table, "t").await;
+    harness.command("cut a a1").await;
+    harness.psql("a", INSERT).await;
+    for command in ["kill a", "promote a1"] {
+        harness.command(command).await;
+    }
+
+    let count = until_counted(&mut harness, "a").await;
+    assert_eq!((count.transactions, count.rows()), (1, 70), "{count:?}");
     harness.close().await;
 }

@@ -93,7 +93,7 @@ impl CommandHandler for MemberCommand {
             Self::Rejoin { node, .. } => {
                 let effects = rejoin::adopt_running_primary(model);
                 rejoin::warn_of_timeline_id_clash(model, node);
-                wal_counts::record_discard(model, node);
+                wal_counts::readings::record_discard(model, node);
                 return effects;
             }
             Self::Add { name, from } => add_node_to_model(model, name, from.clone().or_else(|| model.primary.clone())),

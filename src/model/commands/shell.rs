@@ -21,8 +21,8 @@ impl CommandHandler for ShellCommand {
         Ok(Started::Work(Action::Shell { node, script }))
     }
 
-    fn on_success(&self, model: &mut ModelMut, _: &Completed<'_>) -> Vec<Effect> {
-        record_saving(model, &self.clone().into());
+    fn on_success(&self, model: &mut ModelMut, done: &Completed<'_>) -> Vec<Effect> {
+        record_saving(model, &self.clone().into(), done.op.since);
         Vec::new()
     }
 

@@ -102,7 +102,9 @@ pub(super) fn on_observation(model: &mut ModelMut, observation: Observation) -> 
                 node.directory_reading = Some((model.shared.now, directory));
             }
         }
-        Observation::Node(name, NodeObservation::Wal(reading)) => wal_counts::on_reading(model, &name, *reading),
+        Observation::Node(name, NodeObservation::Wal(reading)) => {
+            wal_counts::readings::on_reading(model, &name, *reading)
+        }
         Observation::Node(name, NodeObservation::Log(lines)) => log_lines::on_log_lines(model, &name, lines),
     }
     Vec::new()
@@ -442,7 +444,7 @@ pub(super) fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
     effects.extend(patroni::follow(model));
     effects.extend(check_store(model));
     effects.extend(poll_standbys::fail_over_if_primary_dead(model));
-    effects.extend(wal_counts::request_due_counts(model));
+    effects.extend(wal_counts::readings::request_due_counts(model));
     model.suspect_gaps_from_former_primary();
     for command in late_standbys::repoint_returned_standbys(model) {
         effects.extend(requests::run_lab_issued_command(model, command));

@@ -140,6 +140,8 @@ pub(super) struct Tally {
     is_any_partial: bool,
     is_overwritten: bool,
     unlogged_tables: Vec<String>,
+    /// A database that can't be asked may have unlogged tables too.
+    has_unread_database: bool,
 }
 
 impl Tally {
@@ -165,6 +167,7 @@ impl Tally {
                 .iter()
                 .flat_map(|database| database.unlogged_tables.clone())
                 .collect(),
+            has_unread_database: plan.catalogs.iter().any(|database| database.has_refused),
         }
     }
 
@@ -335,7 +338,7 @@ impl Tally {
             tables: self.name_tables(self.rows.clone(), has_all_ddl),
             latest: self.latest.iter().map(listed).collect(),
             client_writes: self.client_writes,
-            is_exact: !self.is_any_partial,
+            is_exact: !self.is_any_partial && !self.has_unread_database,
             unlogged_tables: self.unlogged_tables,
         };
         ScanResult {

@@ -24,6 +24,8 @@ pub struct DatabaseCatalog {
     pub relations: Vec<Relation>,
     /// With their schemas.
     pub unlogged_tables: Vec<String>,
+    /// If it has refused the connection, none of its tables are known.
+    pub has_refused: bool,
 }
 
 impl Control {
@@ -42,7 +44,9 @@ impl Control {
             let unlogged_tables = session.query_first_column(sql::relations::UNLOGGED_TABLES).await?;
             Ok((schemas, tables, unlogged_tables))
         };
-        let (schemas, tables, unlogged_tables) = match self.with_session_in(name, read).await {
+        let rows = self.with_session_in(name, read).await;
+        let has_refused = rows.is_err();
+        let (schemas, tables, unlogged_tables) = match rows {
             Err(why) if name == sql::DATABASE => return Err(why),
             rows => rows.unwrap_or_default(),
         };
@@ -54,6 +58,7 @@ impl Control {
             schemas: schemas.map(|(oid, name)| (oid, name.to_owned())).collect(),
             relations: tables.iter().filter_map(|row| parse_relation(row)).collect(),
             unlogged_tables,
+            has_refused,
         })
     }
 }

@@ -312,6 +312,8 @@ async fn fix_for_a_diverged_leader_saves_its_stranded_writes(lab: &mut Harness) 
     lab.command("verify").await;
     let stranded = lab.model().verification.as_ref().unwrap().stranded;
     assert!(stranded >= 30, "{stranded}");
+    let lost = lab.model().lost_transactions().unwrap();
+    assert_eq!((lost.transactions, lost.rows()), (1, 1), "{lost:?}");
     let diagnosis = until_explained(lab, "p", "use_pg_rewind").await;
     assert!(
         diagnosis.explanation.contains(&format!(" {stranded} ")),

@@ -177,17 +177,22 @@ impl TransactionCount {
         (self.transactions > 0).then(|| format!("{prefix}{transactions} ({})", describe_tables(&self.tables)))
     }
 
+    /// Such as "any rows in the unlogged table public.cache". None if there is no such table.
+    pub(crate) fn describe_unlogged_rows(&self) -> Option<String> {
+        match self.unlogged_tables.as_slice() {
+            [] => None,
+            [table] => Some(format!("any rows in the unlogged table {table}")),
+            [first, ..] => Some(format!("any rows in unlogged tables (such as {first})")),
+        }
+    }
+
     /// All that it has found, as the object of "has" or "discards".
     pub fn describe(&self) -> String {
-        let unlogged = match self.unlogged_tables.as_slice() {
-            [] => return self.describe_commits(),
-            [table] => format!("any rows in the unlogged table {table}"),
-            [first, ..] => format!("any rows in unlogged tables, such as {first}"),
-        };
-        if self.may_have_transactions() || self.client_writes > 0 {
-            format!("{}, and {unlogged}", self.describe_commits())
-        } else {
-            unlogged
+        let has_commits = self.may_have_transactions() || self.client_writes > 0;
+        match self.describe_unlogged_rows() {
+            None => self.describe_commits(),
+            Some(unlogged) if has_commits => format!("{}, and {unlogged}", self.describe_commits()),
+            Some(unlogged) => unlogged,
         }
     }
 

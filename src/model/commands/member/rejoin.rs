@@ -4,6 +4,7 @@ use crate::cluster::command::{Command, MemberCommand, RejoinMethod};
 use crate::cluster::failover::lineage::{Rejoined, RejoinedBy};
 use crate::cluster::failover::primary_change::ChangeKind;
 use crate::cluster::failover::promotion;
+use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
@@ -264,6 +265,10 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
 
     let stored = model.rejoins.iter().rfind(|(_, name, _)| name == node);
     let discarded = stored.and_then(|(.., how)| how.discarded_transactions.as_ref());
+    let unlogged = match discarded.and_then(TransactionCount::describe_unlogged_rows) {
+        Some(rows) if !model.shared.disclosure().hides_causes => format!("; {rows} are discarded"),
+        _ => String::new(),
+    };
     let discarded = discarded.filter(|count| count.may_have_transactions());
     let transactions = match discarded {
         Some(_) if model.shared.disclosure().hides_causes => String::new(),
@@ -277,9 +282,11 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
         None => String::new(),
     };
 
-    let is_lossless = rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && discarded.is_none();
+    let is_lossless =
+        rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && discarded.is_none() && unlogged.is_empty();
     let tone = if is_lossless { Tone::Good } else { Tone::Warn };
     let seconds = format_seconds(model.shared.now.ms_since(started));
-    let text = format!("{node} follows {source} after {seconds}: {method}{fallback}{fork}{transactions}{rows}");
+    let text =
+        format!("{node} follows {source} after {seconds}: {method}{fallback}{fork}{transactions}{unlogged}{rows}");
     (tone, text)
 }

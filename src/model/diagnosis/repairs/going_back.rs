@@ -64,11 +64,11 @@ impl Model<'_> {
 
     pub(super) fn repair_going_back(self, sides: Sides) -> OtherRepair {
         let is_busy = self.primary_may_change() || self.active_commands().any(|command| command.facts().is_rejoin());
-        let mut steps = self.steps_back(sides).into_iter().filter(|_| !is_busy);
+        let steps = if is_busy { Vec::new() } else { self.steps_back(sides) };
         OtherRepair {
             keeps: sides.challenger.name.clone(),
             fix: self.shell_lines_back(sides),
-            lab_command: steps.find_map(|step| self.valid_command_towards(step)),
+            lab_command: steps.into_iter().find_map(|step| self.valid_command_towards(step)),
         }
     }
 

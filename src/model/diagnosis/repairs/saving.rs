@@ -3,8 +3,11 @@
 
 use crate::cluster::command::{Command, PowerAction, ShellLine};
 use crate::cluster::failover::transactions::TransactionCount;
+use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::log::known_errors::standby_fixes::{DUMP_RUNNING, DUMP_STOPPED, STOP_SERVER};
-use crate::{Model, ModelMut, Node, NodeName};
+use crate::diagnosis::explanation::Diagnosis;
+use crate::diagnosis::findings::{Finding, Subject};
+use crate::{Model, ModelMut, Node, NodeName, Stamp};
 
 /// What only one server has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +60,21 @@ impl<'a> Model<'a> {
             Some(source) => self.discard(node, source),
             None => Some(Discard::Uncounted),
         }
+    }
+
+    /// The primary to rebuild a finding's standby from, if that has transactions of its own. Whatever else is wrong with
+    /// it, starting or repointing it won't do, and could even drop those that it hasn't replayed.
+    pub(super) fn source_to_rebuild_from(self, finding: &Finding, diagnosis: &Diagnosis) -> Option<&'a Node> {
+        let node = finding.node;
+        let is_about_standby = finding.is_problem() && finding.subject == Subject::Node && node.is_standby();
+        let has_fix = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
+        if !is_about_standby || has_fix || !(node.is_down() || node.is_responding()) || self.patroni.is_some() {
+            return None;
+        }
+
+        let primary = self.group.primary_node().filter(|primary| primary.accepts_writes())?;
+        let own = self.transactions_only_on(node, primary)?;
+        (own.transactions > 0 && self.server_ahead_of_restored_primary().is_none()).then_some(primary)
     }
 
     /// Whether a server shows all its rows as it runs. One that a restored primary is streaming to must not be stopped
@@ -112,9 +130,9 @@ impl<'a> Model<'a> {
     }
 }
 
-/// Whether the lab command has dumped its rows since it last started or stopped.
+/// Whether the lab command has dumped its rows since it last started, stopped or got more of them.
 pub(super) fn is_saved(node: &Node) -> bool {
-    node.saved_at >= Some(node.state_since)
+    node.saved_at >= Some(node.state_since) && node.saved_at >= node.own_rows_grew_at
 }
 
 /// The node whose rows this command saves, if it is one of the advice's dumps.
@@ -125,10 +143,9 @@ pub fn node_saved_by(command: &Command) -> Option<NodeName> {
         .then_some(line.node)
 }
 
-/// Call this when a `shell` command has succeeded.
-pub(crate) fn record_saving(model: &mut ModelMut, command: &Command) {
-    let now = model.shared.now;
+/// Call this when a `shell` command has succeeded. A dump has the rows of the moment when it started.
+pub(crate) fn record_saving(model: &mut ModelMut, command: &Command, started_at: Stamp) {
     if let Some(node) = node_saved_by(command).and_then(|name| model.node_mut(&name)) {
-        node.saved_at = Some(now);
+        node.saved_at = Some(started_at);
     }
 }

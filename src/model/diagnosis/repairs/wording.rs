@@ -28,7 +28,8 @@ impl<'a> Model<'a> {
         let is_after_restore = self.server_ahead_of_restored_primary().is_some();
         match self.repairs() {
             Some(repairs) if repairs.goes_back_first() || primary == Some(name) => &repairs.presenting_node().name,
-            _ => primary.filter(|_| is_after_restore).unwrap_or(name),
+            _ if is_after_restore => primary.unwrap_or(name),
+            _ => name,
         }
     }
 
@@ -98,7 +99,17 @@ impl<'a> Model<'a> {
 
     /// Makes a fix save what it discards, and say so. Adds the other repair if there are two.
     pub(in crate::diagnosis) fn apply_repairs(self, finding: &Finding<'a>, diagnosis: &mut Diagnosis) {
-        self.rebuild_standby_with_own_rows(finding, diagnosis);
+        if let Some(primary) = self.source_to_rebuild_from(finding, diagnosis) {
+            let node = finding.node;
+            diagnosis.explanation += &format!(
+                " {} also has commits that {} lacks, so it must be rebuilt.",
+                node.name, primary.name
+            );
+            diagnosis.fix = self.rebuild_lines(node, primary);
+            diagnosis.lab_command = self.valid_command_towards(rejoin(&node.name).into());
+            diagnosis.remedy = Remedy::Rebuild;
+        }
+
         let rebuilt = self.node_rebuilt_by(finding, diagnosis);
         let discard = rebuilt.and_then(|node| self.discard_of_rejoin(&node.name));
         if let Some(node) = rebuilt
@@ -127,38 +138,14 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Whatever else is wrong with a standby that has transactions of its own, starting or repointing it won't do. It could
-    /// even drop those that it hasn't replayed.
-    fn rebuild_standby_with_own_rows(self, finding: &Finding<'a>, diagnosis: &mut Diagnosis) {
-        let node = finding.node;
-        let is_about_standby = finding.is_problem() && finding.subject == Subject::Node && node.is_standby();
-        let has_fix = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
-        if !is_about_standby || has_fix || !(node.is_down() || node.is_responding()) || self.patroni.is_some() {
-            return;
-        }
-        let Some(primary) = self.group.primary_node().filter(|primary| primary.accepts_writes()) else {
-            return;
-        };
-        let own = self.transactions_only_on(node, primary);
-        if own.is_none_or(|count| count.transactions == 0) || self.server_ahead_of_restored_primary().is_some() {
-            return;
-        }
-
-        diagnosis.explanation += &format!(
-            " {} also has commits that {} lacks, so it must be rebuilt.",
-            node.name, primary.name
-        );
-        diagnosis.fix = self.rebuild_lines(node, primary);
-        diagnosis.lab_command = self.valid_command_towards(rejoin(&node.name).into());
-        diagnosis.remedy = Remedy::Rebuild;
-    }
-
     /// The node whose data a diagnosis replaces, by hand or in the lab.
     fn node_rebuilt_by(self, finding: &Finding<'a>, diagnosis: &Diagnosis) -> Option<&'a Node> {
         if diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty() {
             // The fix for a primary that has gone back rebuilds the server that is ahead of it.
-            let ahead = finding.peer.filter(|_| finding.symptom == Symptom::WentBack);
-            return Some(ahead.and_then(|name| self.group.node(name)).unwrap_or(finding.node));
+            return Some(match finding.peer {
+                Some(ahead) if finding.symptom == Symptom::WentBack => self.group.node(ahead).unwrap_or(finding.node),
+                _ => finding.node,
+            });
         }
 
         let command = diagnosis.lab_command.as_ref()?;
@@ -264,7 +251,11 @@ impl<'a> Model<'a> {
 
 fn node_rejoined_by(command: &Command) -> Option<NodeName> {
     let facts = command.facts();
-    facts.names.first().filter(|_| facts.is_rejoin()).cloned()
+    if facts.is_rejoin() {
+        facts.names.first().cloned()
+    } else {
+        None
+    }
 }
 
 /// Whether a finding's advice assumes that the primary is kept.

@@ -14,9 +14,10 @@ pub(crate) const STOP_SERVER: &str = "pg_ctl stop";
 
 pub(crate) const DUMP_RUNNING: &str = "pg_dumpall -f $(mktemp ~/dump.XXXXXX)";
 /// Dumps a temporary copy, which nobody can connect to, and which neither archives nor subscribes. Without
-/// `standby.signal`, it replays all of its WAL. The line fails if the dump does.
+/// `standby.signal`, it replays all of its WAL. Links are followed, so that the copy never writes to the server's own
+/// tablespaces or WAL. The line fails if the dump does.
 pub(crate) const DUMP_STOPPED: &str = "(C=$(mktemp -d); trap 'pg_ctl -s -D $C stop; rm -r $C' EXIT; \
-    cp -R $PGDATA/. $C && rm -f $C/standby.signal $C/postmaster.pid && \
+    cp -RL $PGDATA/. $C && rm -f $C/standby.signal $C/postmaster.pid && \
     pg_ctl -s -D $C -l $C/log -o \"-h '' -k $C --archive_mode=off --max_logical_replication_workers=0\" start && \
     pg_dumpall -h $C -f $(mktemp ~/dump.XXXXXX))";
 
