@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use replab_model::cluster::nodes::topology::MAX_STANDBYS;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 
 mod chaos;
@@ -163,7 +164,7 @@ pub enum CliCommand {
         #[arg(value_name = "DIR")]
         dir: PathBuf,
         /// Number of standbys (0 to 16).
-        #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=16))]
+        #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_STANDBYS)))]
         standbys: u32,
         /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three
         /// zones in one region).

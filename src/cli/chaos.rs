@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use replab_chaos::kinds::ChaosFaultKind;
+use replab_model::cluster::nodes::topology::MAX_STANDBYS;
 
 use super::output_format::OutputFormat;
 use super::values::{fault_kind_parser, parse_duration, parse_report_path, parse_writable_path};
@@ -29,7 +30,7 @@ pub struct ChaosArgs {
     #[arg(long)]
     pub journal: bool,
     /// Number of standbys (1 to 16).
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_STANDBYS)))]
     pub standbys: u32,
     /// N primaries that replicate to each other (2 to 4), instead of one with standbys; 25 rounds at most.
     #[arg(long, value_name = "N", conflicts_with_all = ["standbys", "faults", "within", "journal"], value_parser = clap::value_parser!(u8).range(2..=4))]

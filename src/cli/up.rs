@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use replab_model::cluster::nodes::topology::MAX_STANDBYS;
 
 use super::values::{parse_etcd_members, parse_report_path};
 
@@ -10,7 +11,7 @@ use super::values::{parse_etcd_members, parse_report_path};
 #[derive(Args, Clone, Debug)]
 pub struct UpArgs {
     /// Number of standbys (0 to 16).
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=16))]
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_STANDBYS)))]
     pub standbys: u32,
     /// Number of clients (1 to 64) that read from the standbys in turn.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]

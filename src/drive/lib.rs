@@ -181,6 +181,15 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             .await
             .map(OpOutput::Contended),
         Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy).await,
+        Action::ThenCompareOthers {
+            action,
+            pairs,
+            tables,
+            can_compare,
+        } => {
+            let output = boxed(|| execute(op, action)).await?;
+            Ok(boxed(|| shared_rows::others::compare(op, output, pairs, tables.as_deref(), *can_compare)).await)
+        }
         Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
         Action::Diff(pair, Some(tables)) => shared_rows::diff::diff_tables(op, &pair.nodes, tables)
             .await

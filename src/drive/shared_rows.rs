@@ -3,6 +3,7 @@
 pub(crate) mod diff;
 pub(crate) mod hold;
 pub(crate) mod markers;
+pub(crate) mod others;
 mod resolve;
 pub(crate) mod tables;
 

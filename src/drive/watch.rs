@@ -1,17 +1,19 @@
 //! Reads the watched query from every node, each on a connection of its own, and reports the answers that have changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer};
 use replab_model::{NodeName, OpId, lock_ignoring_poison};
+use replab_pg::overload;
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{ActionResult, Context, Failure, Operation};
 
@@ -21,10 +23,10 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after the query failed on a server: each failure is a line in its log.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
-/// How long the command waits for a login.
-const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a later login may take. Nothing waits for it, and a loaded machine is slow to open a session.
+/// A loaded machine is slow to open a session.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// After its first answer, a round waits as long again for the others, and this much longer.
+const PATIENCE: Duration = Duration::from_millis(250);
 /// How much longer than `statement_timeout` an answer may take.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -33,10 +35,41 @@ type Outcome = Result<RowSet, Option<String>>;
 
 pub(super) type Readers = BTreeMap<NodeName, Reader>;
 
-/// Reads one node.
+/// One query on one node.
+#[derive(Debug)]
+struct Reading {
+    began: Instant,
+    outcome: Outcome,
+    /// None if it has ended.
+    session: Option<WatchSession>,
+}
+
+async fn read(lab: Arc<Context>, node: NodeName, mut session: Option<WatchSession>, query: String) -> Reading {
+    if session.is_none() {
+        session = log_in(&lab, &node, LOGIN_TIMEOUT).await;
+    }
+
+    let began = Instant::now();
+    let mut outcome = Err(None);
+    if let Some(mut open) = session.take()
+        && let Ok(Ok(answer)) = timeout(WATCH_TIMEOUT + GRACE, open.read(&query)).await
+    {
+        session = Some(open);
+        outcome = answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)));
+    }
+    Reading {
+        began,
+        outcome,
+        session,
+    }
+}
+
+/// Reads one node, in a task of its own.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     session: Option<WatchSession>,
+    task: Option<AbortOnDropHandle<Reading>>,
+    latest: Option<Outcome>,
     /// The outcome that was last sent to the model.
     reported: Option<Outcome>,
     /// When the last successful reading began.
@@ -46,71 +79,103 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    async fn query(&mut self, query: &str) -> Outcome {
-        let mut session = self.session.take().ok_or(None)?;
-        let began = Instant::now();
-        let Ok(Ok(answer)) = timeout(WATCH_TIMEOUT + GRACE, session.read(query)).await else {
-            return Err(None);
+    /// Begins a reading, if one is due. Returns whether the round should wait for it, which it doesn't for a new login.
+    fn start(&mut self, lab: &Arc<Context>, node: &NodeName, query: &str) -> bool {
+        if self.task.is_some() || self.paused_until.is_some_and(|end| Instant::now() < end) {
+            return false;
+        }
+
+        let is_awaited = self.session.is_some() || self.reported.is_none();
+        let reading = read(Arc::clone(lab), node.clone(), self.session.take(), query.to_owned());
+        self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
+        is_awaited
+    }
+
+    /// Waits for the reading, which continues if this is cancelled. Returns whether the server has answered.
+    async fn finish(&mut self) -> bool {
+        let Some(task) = &mut self.task else { return false };
+        let reading = task.await;
+        self.task = None;
+        let Ok(Reading {
+            began,
+            outcome,
+            session,
+        }) = reading
+        else {
+            return false;
         };
-        self.session = Some(session);
 
-        if answer.is_ok() {
-            self.read_at = Some(began);
-        } else {
-            self.paused_until = Some(Instant::now() + ERROR_PAUSE);
-        }
-
-        answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)))
-    }
-
-    /// Reads the node once. Returns the outcome if that differs from the one before.
-    async fn read(&mut self, query: &str) -> Option<Outcome> {
-        if self.paused_until.is_some_and(|end| Instant::now() < end) {
-            return None;
-        }
-
-        let outcome = self.query(query).await;
-        if self.reported.as_ref() == Some(&outcome) {
-            return None;
-        }
-
-        self.reported = Some(outcome.clone());
-        Some(outcome)
-    }
-
-    /// The answer for the model. It has an age, so it must be sent at once.
-    fn to_answer(&self, outcome: Outcome) -> WatchAnswer {
-        let read_ms_ago = self.read_at.map_or(0, |at| at.elapsed().as_millis() as u64);
         match outcome {
+            Ok(_) => self.read_at = Some(began),
+            Err(Some(_)) => self.paused_until = Some(Instant::now() + ERROR_PAUSE),
+            Err(None) => {}
+        }
+        self.latest = Some(outcome);
+        self.session = session;
+        self.session.is_some()
+    }
+
+    /// The answer for the model, if the outcome has changed. It has an age, so it must be sent at once.
+    fn take_change(&mut self) -> Option<WatchAnswer> {
+        if self.latest == self.reported {
+            return None;
+        }
+
+        self.reported.clone_from(&self.latest);
+        let read_ms_ago = self.read_at.map_or(0, |at| at.elapsed().as_millis() as u64);
+        Some(match self.latest.clone()? {
             Ok(rows) => WatchAnswer::Rows(rows),
             Err(error) => WatchAnswer::Failed { error, read_ms_ago },
-        }
+        })
     }
 }
 
 /// Opens a session on a node, if it can. The samples report why a server accepts no connection, so the reason is
 /// dropped here.
-pub(super) async fn log_in(lab: Arc<Context>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
-    let Ok(control) = lab.control_connection(&node) else {
-        return (node, None);
-    };
+pub(super) async fn log_in(lab: &Context, node: &NodeName, limit: Duration) -> Option<WatchSession> {
+    let control = lab.control_connection(node).ok()?;
     if control.lacks_lab_database().await {
-        return (node, None);
+        return None;
     }
 
     let opened = timeout(limit, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
-    (node, opened.ok().and_then(Result::ok))
+    opened.ok()?.ok()
 }
 
-/// Reads all nodes at the same time, and returns the changed answers together: a late one would look like a difference.
-async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchAnswer)> {
-    let outcomes = join_all(readers.values_mut().map(|reader| reader.read(query))).await;
+/// Reads all nodes at the same time, and returns the changed answers together. A server that is late holds up no other:
+/// its last result is reported as outdated, or it would look like a difference.
+async fn read_round(lab: &Arc<Context>, readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchAnswer)> {
+    let nodes = lab.node_names();
+    readers.retain(|node, _| nodes.contains(node));
+    for node in nodes {
+        readers.entry(node).or_default();
+    }
+
+    let began = Instant::now();
+    let mut awaited = FuturesUnordered::new();
+    for (node, reader) in readers.iter_mut() {
+        if reader.start(lab, node, query) {
+            awaited.push(reader.finish());
+        }
+    }
+    while awaited.next().await == Some(false) {}
+    drop(overload::timeout(began.elapsed() + PATIENCE, awaited.count()).await);
+
+    for reader in readers.values_mut() {
+        if reader.task.as_ref().is_some_and(AbortOnDropHandle::is_finished) {
+            reader.finish().await;
+        }
+    }
+    if readers.values().all(|reader| reader.latest == reader.reported) {
+        return Vec::new();
+    }
 
     let mut answers = Vec::new();
-    for ((node, reader), outcome) in readers.iter().zip(outcomes) {
-        if let Some(outcome) = outcome {
-            answers.push((node.clone(), reader.to_answer(outcome)));
+    for (node, reader) in readers {
+        if reader.task.is_some() && !matches!(reader.latest, Some(Err(_))) {
+            reader.latest = Some(Err(None));
         }
+        answers.extend(reader.take_change().map(|answer| (node.clone(), answer)));
     }
     answers
 }
@@ -120,16 +185,8 @@ pub(super) async fn read_all_nodes(op: &Operation, query: &str) -> ActionResult 
     op.steps
         .record_note(format!("every node, repeatedly, read-only as replab_lesson: {query}"));
 
-    let nodes = op.lab.node_names();
-    let logins = nodes
-        .into_iter()
-        .map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT));
     let mut readers = Readers::new();
-    for (node, session) in join_all(logins).await {
-        readers.entry(node).or_default().session = session;
-    }
-
-    let answers = read_round(&mut readers, query).await;
+    let answers = read_round(&op.lab, &mut readers, query).await;
     let has_rows = answers.iter().any(|(_, answer)| matches!(answer, WatchAnswer::Rows(_)));
     if !has_rows {
         for (node, answer) in &answers {
@@ -154,36 +211,19 @@ pub fn spawn_watch(lab: &Arc<Context>, id: OpId, query: String) -> DropGuard {
     stop.drop_guard()
 }
 
-/// Reads all nodes again and again, and reports the changes. A node that stops answering delays one round. Logging in
-/// again delays none.
+/// Reads all nodes again and again, and reports the changes.
 async fn read_in_rounds(lab: Arc<Context>, id: OpId, query: String, mut readers: Readers) {
-    let mut logins = JoinSet::new();
-    let mut logging_in = BTreeSet::new();
     let mut is_busy = false;
     loop {
-        while let Some(Ok((node, session))) = logins.try_join_next() {
-            logging_in.remove(&node);
-            readers.entry(node).or_default().session = session;
-        }
-
         let began = Instant::now();
-        let nodes = lab.node_names();
-        readers.retain(|node, _| nodes.contains(node));
-        for node in nodes {
-            let needs_login = readers.get(&node).is_none_or(|reader| reader.session.is_none());
-            if needs_login && logging_in.insert(node.clone()) {
-                logins.spawn(log_in(Arc::clone(&lab), node, LOGIN_TIMEOUT));
-            }
-        }
-
-        let changes = read_round(&mut readers, &query).await;
-        // A slow query keeps the servers busy half of the time at most.
-        let min_interval = began.elapsed() * 2;
+        let changes = read_round(&lab, &mut readers, &query).await;
         let is_changed = !changes.is_empty();
         if is_changed {
             lab.send_to_model(Msg::Watched(id, changes)).await;
         }
 
+        // A slow query keeps the servers busy half of the time at most.
+        let min_interval = began.elapsed() * 2;
         let interval = if is_changed && is_busy { BUSY_INTERVAL } else { INTERVAL };
         sleep_until(began + interval.max(min_interval)).await;
         is_busy = is_changed;

@@ -41,6 +41,7 @@
 //! instead, the symptom is the same, but the cause is `Cause::Logged`, and `why s1` quotes the error.
 
 mod advice;
+pub mod clients;
 pub mod explanation;
 pub mod findings;
 mod health;

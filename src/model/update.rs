@@ -9,7 +9,7 @@ use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
 use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
-use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, write_results};
+use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, readers, write_results};
 use crate::cluster::{fault_log, wording};
 use crate::commands::routing::{request_command, require_target};
 use crate::commands::{admit, member, requests, trace};
@@ -270,8 +270,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Marked(id) => marked_write::on_sent(model, id),
         Msg::Pulse(pulse) => write_results::record_writer_metrics(model, pulse),
         Msg::Reads(pulse) => {
-            let now = model.shared.now;
-            model.readers.record_read_metrics(now, pulse);
+            readers::on_pulse(model, pulse);
             Vec::new()
         }
         Msg::Phase(node, text) => observations::record_operation_phase(model, node.as_ref(), text),

@@ -106,6 +106,7 @@ impl Inspector {
         let mut was_locked = true;
         let mut config_errors = Vec::new();
         let mut edits = Vec::new();
+        let mut lacks_signal = false;
         // The first tick comes at once, when the server is still busy starting.
         clock.tick().await;
         while !self.out.is_closed() {
@@ -142,6 +143,10 @@ impl Inspector {
             inspection.config_errors.clone_from(&config_errors);
             edits = answer_of(self.control.unapplied_edits()).await.unwrap_or(edits);
             inspection.unapplied_edits.clone_from(&edits);
+            lacks_signal = answer_of(self.control.lacks_standby_signal())
+                .await
+                .unwrap_or(lacks_signal);
+            inspection.lacks_standby_signal = lacks_signal;
 
             let is_empty = inspection == Inspection::default();
             if !(is_empty && was_empty) {

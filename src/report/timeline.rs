@@ -120,6 +120,7 @@ fn css_class(state: LaneState) -> &'static str {
         | S::Starting
         | S::Rejoining
         | S::Paused
+        | S::Idle
         | S::NotArchived
         | S::LeftOut => "lane",
     }

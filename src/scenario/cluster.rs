@@ -1,7 +1,7 @@
 //! Turns a file's tree into a topology: nodes with their groups, regions with their distances.
 
 use replab_model::NodeName;
-use replab_model::cluster::nodes::topology::{Distance, NodePlan, RegionName, Subscription, Topology};
+use replab_model::cluster::nodes::topology::{Distance, MAX_STANDBYS, NodePlan, RegionName, Subscription, Topology};
 use replab_model::cluster::patroni::PatroniPlan;
 
 use crate::table::{self, Span, SpannedText, TomlTable};
@@ -41,7 +41,7 @@ pub(crate) fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -
 
     let topology = match cluster.number("standbys") {
         None if cluster.has("node") => read_explicit_topology(reader, &cluster),
-        standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(16)),
+        standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(MAX_STANDBYS)),
     };
 
     let archive = cluster

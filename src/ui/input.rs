@@ -16,6 +16,7 @@ use crate::windows::command::CommandWindow;
 use crate::windows::confirm::{ConfirmWindow, Confirmation};
 
 pub mod bindings;
+pub(crate) mod held_key;
 pub mod keys;
 pub(crate) mod stray_typing;
 
@@ -29,7 +30,7 @@ impl View {
     /// commands are refused.
     pub fn handle_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         if let KeyInput::Key(key) = input {
-            if self.is_stray_enter(lab, key) {
+            if self.repeats_command(key) || self.is_stray_enter(lab, key) {
                 return None;
             }
             let takes_text = self.has_sql_keys()
@@ -52,6 +53,15 @@ impl View {
             return undone;
         }
         self.dispatch_input(lab, input)
+    }
+
+    /// Whether this key would start a command, but is only being held down.
+    fn repeats_command(&mut self, key: Key) -> bool {
+        let is_held = self
+            .key_pressed_at_ms
+            .is_some_and(|at_ms| self.held_key.is_repetition(key, at_ms));
+        let is_action = binding_for(key).is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
+        is_held && is_action && self.windows.is_empty() && !self.has_sql_keys()
     }
 
     /// Whether this key is an Enter that was still meant for the menu, or for the window that the previous key has closed.

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::Command;
+use replab_model::cluster::command::{Command, WhyCommand};
 use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
 use replab_model::commands::routing::would_accept;
 use replab_model::lessons::condition::Condition;
@@ -16,6 +16,8 @@ use crate::input::bindings::instructions::instructions_for;
 use crate::text::prose;
 use crate::view::View;
 use crate::widgets;
+
+mod way_out;
 
 /// A suggestion stays this long after its effect was seen. Meanwhile the lab measures the new commit latency.
 const LINGER_MS: u64 = 3_000;
@@ -59,6 +61,10 @@ pub struct Suggestions {
     closed_at_entry: Option<usize>,
     /// The number of the first journal entry after the previous one's effect.
     first_entry: usize,
+    /// How many troubles the lab had when the closing text appeared.
+    troubles_at_closing: usize,
+    /// The next repair, while none of the list is shown.
+    repair: Option<Suggestion>,
 }
 
 impl Suggestions {
@@ -75,11 +81,18 @@ impl Suggestions {
             is_closing_true: false,
             closed_at_entry: None,
             first_entry: 0,
+            troubles_at_closing: 0,
+            repair: None,
         }
     }
 
     pub fn current(&self) -> Option<&Suggestion> {
         self.list.get(self.at)
+    }
+
+    /// The one on the screen: that of the list, or else the next repair.
+    pub fn shown(&self) -> Option<&Suggestion> {
+        self.current().or(self.repair.as_ref())
     }
 
     /// Whether the effect of the current one has been seen.
@@ -94,6 +107,7 @@ impl Suggestions {
             self.show(0);
             self.first_open = 0;
             self.closed_at_entry = None;
+            self.repair = None;
             self.first_entry = shared.journal.total_entries_written();
         } else if let Some(seen_at) = self.seen_at {
             let next = self.list.get(self.first_open);
@@ -133,19 +147,38 @@ impl Suggestions {
         self.show(found.map_or(self.list.len(), |(index, _)| index));
         self.is_closing_true = all_hold(&self.closing_needs, lab);
 
-        let is_closing = self.current().is_none() && self.is_closing_true;
-        if is_closing {
-            self.closed_at_entry
-                .get_or_insert(lab.shared.journal.total_entries_written());
+        let model = lab.first_group();
+        if self.current().is_none() && self.is_closing_true && self.closed_at_entry.is_none() {
+            self.closed_at_entry = Some(lab.shared.journal.total_entries_written());
+            self.troubles_at_closing = model.troubles().len();
+        }
+
+        if self.current().is_some() || self.is_closing(model) {
+            self.repair = None;
+        } else if let Some(repair) = way_out::next_repair(lab) {
+            self.repair = Some(repair);
+        } else if lab.shared.ops.is_empty() {
+            self.repair = None;
         }
     }
 
-    /// What to say while there is nothing to try.
-    fn last_text(&self, model: Model) -> &str {
+    /// Whether the closing text is due. The last suggestion may leave a fault on purpose, for that text to refer to.
+    pub fn is_closing(&self, model: Model) -> bool {
+        self.is_closing_true && !self.has_moved_on(model) && model.troubles().len() <= self.troubles_at_closing
+    }
+
+    /// Whether the user has given a command since the closing text appeared.
+    fn has_moved_on(&self, model: Model) -> bool {
         let is_command =
             |entry: &JournalEntry| entry.actor != Actor::Lab && matches!(entry.kind, EntryKind::Command(_));
-        let has_moved_on = |first: usize| model.shared.journal.entries_since(first).any(is_command);
-        if self.closed_at_entry.is_some_and(has_moved_on) {
+        let journal = &model.shared.journal;
+        self.closed_at_entry
+            .is_some_and(|first| journal.entries_since(first).any(is_command))
+    }
+
+    /// What to say while there is nothing to try, and nothing to repair.
+    fn last_text(&self, model: Model) -> &str {
+        if self.has_moved_on(model) {
             ALL_DONE
         } else if self.is_closing_true {
             &self.closing_text
@@ -180,7 +213,8 @@ fn makes_sense(suggestion: &Suggestion, lab: &Lab) -> bool {
     if has_rows_at_stake && suggestion.command != Command::VERIFY {
         return false;
     }
-    all_hold(&suggestion.needs, lab) && would_accept(lab, &suggestion.command)
+    let has_failed = lab.iter().any(|model| model.has_just_failed(&suggestion.command));
+    !has_failed && all_hold(&suggestion.needs, lab) && would_accept(lab, &suggestion.command)
 }
 
 fn is_in_progress(suggestion: &Suggestion, lab: &Lab) -> bool {
@@ -220,7 +254,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
     let theme = &view.theme;
     let width = usize::from(area.width);
-    let current = all.current();
+    let current = all.shown();
     let (label, text) = match current {
         Some(current) => ("Try", current.text.as_str()),
         None => ("Next", all.last_text(model)),
@@ -235,14 +269,16 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let dismissal = if is_typing {
         Line::default()
     } else {
-        line![span!(theme.key; "X"), span!(theme.dim; " hides this ")]
+        line![span!(theme.key; "X"), span!(theme.dim; " hide ")]
     };
     let available = width - dismissal.width() - 2;
     widgets::draw_right_aligned(buf, last_row, dismissal);
 
     if all.is_done() {
         widgets::line(buf, last_row, span!(theme.good; " ✔ Done"));
-    } else if let Some(Suggestion { command, .. }) = current {
+    } else if let Some(Suggestion { command, .. }) = current
+        && *command != WhyCommand::Cluster.into()
+    {
         let first = if is_typing { "after `Esc`, " } else { "" };
         let mut how = capitalize(&format!("{first}{}", instructions_for(command, model, view)));
         if prose::width(&how.replace('`', "")) > available {

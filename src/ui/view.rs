@@ -14,6 +14,7 @@ use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
 use crate::class::agenda::Agenda;
 use crate::class::{ClassStatus, Schedule};
+use crate::input::held_key::HeldKey;
 use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
@@ -360,6 +361,7 @@ pub struct View {
     pub stray_enter_until_ms: Option<u64>,
     /// The last key, if it may be the first letter of a word.
     pub last_letter: Option<PressedLetter>,
+    pub held_key: HeldKey,
 }
 
 impl View {

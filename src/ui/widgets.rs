@@ -15,6 +15,7 @@ use crate::input::keys::Key;
 use crate::text::prose;
 use crate::theme::Theme;
 
+pub(crate) mod columns;
 pub(crate) mod node_badge;
 pub(crate) mod pane;
 pub(crate) mod plot;

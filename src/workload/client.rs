@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::pace::Permit;
+use crate::pace::{Permit, Slot};
 use crate::shared::{WriterAssignment, WriterState};
 use crate::{ClientState, WriterConfig, thread};
 
@@ -34,6 +34,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct WriterClient {
     number: u32,
     seq: u64,
+    slot: Option<Slot>,
     shared: Arc<WriterState>,
     assignment: watch::Receiver<WriterAssignment>,
     retirement: Retirement,
@@ -83,6 +84,7 @@ impl WriterClient {
         Self {
             number,
             seq: 0,
+            slot: None,
             shared,
             assignment,
             retirement,
@@ -211,10 +213,13 @@ impl WriterClient {
             let permit = self
                 .shared
                 .pace
-                .next_write_permit(&plan, &self.shared.burst, Instant::now);
+                .next_write_permit(&plan, &self.shared.burst, &mut self.slot, Instant::now);
             let is_time = match permit {
                 Permit::Now | Permit::Burst => true,
-                Permit::At(slot) => self.wait_for_deadline_or_plan(session, Some(slot)).await?,
+                Permit::At(slot) => {
+                    self.wait_for_deadline_or_plan(session, Some(slot)).await?;
+                    continue;
+                }
                 Permit::Idle => {
                     let recheck_at = session.first.map(|_| Instant::now() + RECHECK_INTERVAL);
                     self.wait_for_deadline_or_plan(session, recheck_at).await?

@@ -22,26 +22,40 @@ pub(super) enum Permit {
     Idle,
 }
 
+/// The time of one write. A client keeps it until then, because a new one at every wake-up would be later each time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slot {
+    at: Instant,
+    /// The schedule that it belongs to.
+    generation: u64,
+}
+
 /// The schedule of all clients: one slot for each write. Slots are absolute times, so late timers don't add up.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
-    next: Mutex<Instant>,
+    next: Mutex<Slot>,
 }
 
 impl RateLimiter {
     pub(super) fn new(now: Instant) -> Self {
-        Self { next: Mutex::new(now) }
+        Self {
+            next: Mutex::new(Slot { at: now, generation: 0 }),
+        }
     }
 
-    /// Restarts the schedule after a plan change: slots were already handed out.
+    /// Restarts the schedule after a plan change. The slots that were handed out no longer count.
     pub(super) fn restart_schedule(&self, now: Instant) {
-        *lock_ignoring_poison(&self.next) = now;
+        let mut next = lock_ignoring_poison(&self.next);
+        next.at = now;
+        next.generation += 1;
     }
 
+    /// `reserved` is the client's slot. After `Permit::At`, the client asks again when it wakes up.
     pub(super) fn next_write_permit(
         &self,
         plan: &WriterConfig,
         burst: &BurstCounter,
+        reserved: &mut Option<Slot>,
         clock: impl FnOnce() -> Instant,
     ) -> Permit {
         if plan.held {
@@ -56,10 +70,25 @@ impl RateLimiter {
             None => Permit::Now,
             Some(rate) if rate > 0.0 => {
                 let now = clock();
-                let slot = self.reserve_next_write_time(rate, now);
-                if slot <= now { Permit::Now } else { Permit::At(slot) }
+                let slot = self.keep_or_reserve(reserved.take(), rate, now);
+                if slot.at <= now {
+                    return Permit::Now;
+                }
+                *reserved = Some(slot);
+                Permit::At(slot.at)
             }
             Some(_) => Permit::Idle,
+        }
+    }
+
+    fn keep_or_reserve(&self, reserved: Option<Slot>, rate: f64, now: Instant) -> Slot {
+        let generation = lock_ignoring_poison(&self.next).generation;
+        match reserved {
+            Some(slot) if slot.generation == generation => slot,
+            _ => Slot {
+                at: self.reserve_next_write_time(rate, now),
+                generation,
+            },
         }
     }
 
@@ -67,9 +96,9 @@ impl RateLimiter {
         let gap = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::from_hours(1));
         let mut next = lock_ignoring_poison(&self.next);
         let earliest = now.checked_sub(MAX_CATCH_UP.max(gap)).unwrap_or(now);
-        let slot = (*next).max(earliest);
-        *next = slot + gap;
-        slot
+        let at = next.at.max(earliest);
+        next.at = at + gap;
+        at
     }
 }
 
@@ -93,7 +122,8 @@ mod tests {
         let mut now = start;
         let mut writes = 0;
         while now < start + span {
-            if let Permit::At(slot) = pace.next_write_permit(&plan(Some(rate)), &extra, || now) {
+            let mut reserved = None;
+            while let Permit::At(slot) = pace.next_write_permit(&plan(Some(rate)), &extra, &mut reserved, || now) {
                 now = slot + late;
             }
             now += busy;
@@ -116,13 +146,28 @@ mod tests {
     }
 
     #[test]
+    fn a_client_that_is_woken_keeps_its_slot_until_the_schedule_restarts() {
+        let now = Instant::now();
+        let pace = RateLimiter::new(now);
+        let mut reserved = None;
+        let mut ask = || pace.next_write_permit(&plan(Some(2.0)), &BurstCounter::default(), &mut reserved, || now);
+        assert_eq!(ask(), Permit::Now);
+        for _ in 0..60 {
+            assert_eq!(ask(), Permit::At(now + Duration::from_millis(500)));
+        }
+
+        pace.restart_schedule(now);
+        assert_eq!(ask(), Permit::Now);
+    }
+
+    #[test]
     fn no_burst_after_a_stall() {
         let start = Instant::now();
         let pace = RateLimiter::new(start);
         let extra = BurstCounter::default();
         let later = start + Duration::from_mins(1);
         let flood = (0..10_000)
-            .take_while(|_| pace.next_write_permit(&plan(Some(1_000.0)), &extra, || later) == Permit::Now)
+            .take_while(|_| pace.next_write_permit(&plan(Some(1_000.0)), &extra, &mut None, || later) == Permit::Now)
             .count();
         assert!(flood <= 52, "{flood}");
     }
@@ -137,7 +182,7 @@ mod tests {
         };
         extra.add_writes(2);
         let got: Vec<_> = (0..3)
-            .map(|_| pace.next_write_permit(&paused, &extra, Instant::now))
+            .map(|_| pace.next_write_permit(&paused, &extra, &mut None, Instant::now))
             .collect();
         assert_eq!(got, [Permit::Burst, Permit::Burst, Permit::Idle]);
         extra.add_writes(1);
@@ -146,25 +191,28 @@ mod tests {
             ..plan(None)
         };
         assert_eq!(
-            pace.next_write_permit(&held, &extra, Instant::now),
+            pace.next_write_permit(&held, &extra, &mut None, Instant::now),
             Permit::Idle,
             "not even these"
         );
 
         assert_eq!(
-            pace.next_write_permit(&paused, &extra, Instant::now),
+            pace.next_write_permit(&paused, &extra, &mut None, Instant::now),
             Permit::Burst,
             "they are written later"
         );
-        assert_eq!(pace.next_write_permit(&plan(None), &extra, Instant::now), Permit::Now);
         assert_eq!(
-            pace.next_write_permit(&WriterConfig::default(), &extra, Instant::now),
+            pace.next_write_permit(&plan(None), &extra, &mut None, Instant::now),
+            Permit::Now
+        );
+        assert_eq!(
+            pace.next_write_permit(&WriterConfig::default(), &extra, &mut None, Instant::now),
             Permit::Idle,
             "no clients"
         );
 
         assert_eq!(
-            pace.next_write_permit(&plan(Some(0.0)), &extra, Instant::now),
+            pace.next_write_permit(&plan(Some(0.0)), &extra, &mut None, Instant::now),
             Permit::Idle
         );
     }

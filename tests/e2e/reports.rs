@@ -86,6 +86,7 @@ fn model(text: &str) -> Lab {
             p50_us: stopped.is_none().then_some(900),
             p99_us: stopped.is_none().then_some(2_000 * n),
             oldest_us: 0,
+            is_blocked: false,
             largest_lag: Some(512 * n),
             lags: [("s1", 512 * n), ("s2", 0)]
                 .map(|(name, bytes)| StandbyLag {

@@ -28,6 +28,7 @@ mod lesson;
 mod losses;
 mod markdown;
 mod marked_write;
+mod marks;
 mod masters;
 mod patroni;
 mod pinned;

@@ -286,17 +286,15 @@ fn a_conflict_shows_the_row_on_each_server_and_covers_nothing() {
         let bars = ["◆ a ", "◆ b ", "◆ c "].map(|title| bars_of(screen, title));
         assert!(screen.lines().nth(3).unwrap().contains("written on a"), "{screen}");
         if let Some(row) = lab.shared.current_conflict_row() {
-            let mut sides = bars.iter().zip(&row.values);
-            assert!(
-                sides.all(|(bars, value)| bars.contains(value.as_ref().unwrap())),
-                "{screen}"
-            );
-            assert!(bars[2].contains("not compared"), "{screen}");
+            let values = lab.shared.values_of_conflict_row(&row);
+            let shown = bars.iter().zip(values.values());
+            let shown = shown.filter(|(bars, value)| bars.contains(value.as_ref().unwrap()));
+            assert_eq!(shown.count(), 3, "{screen}");
             marks.push(bars.map(|bars| bars.contains('≠')));
         }
     });
     marks.dedup();
-    assert_eq!(marks, [[true, true, false], [false; 3]]);
+    assert_eq!(marks, [[true; 3], [false; 3]]);
 }
 
 #[test]

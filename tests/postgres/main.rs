@@ -27,6 +27,7 @@ mod history;
 mod lab;
 mod links;
 mod marked_write;
+mod marks;
 mod masters;
 mod matrix;
 mod mismatches;

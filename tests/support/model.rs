@@ -2,6 +2,7 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
+pub mod claims;
 pub mod hand_ins;
 pub mod homework;
 pub mod journal;

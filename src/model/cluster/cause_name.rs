@@ -11,6 +11,8 @@ worded! {
     pub enum CauseName {
         /// Nothing explains the finding.
         #[default]
+        ConflictNotCompared = "conflict-not-compared",
+        ConninfoIgnored = "conninfo-ignored",
         Unknown = "unknown",
         /// An error that isn't in the table of known errors.
         OtherError = "other-error",
@@ -59,6 +61,7 @@ worded! {
         Frozen = "frozen",
         FunctionSearchPath = "function-search-path",
         GroupFailover = "group-failover",
+        HbaMethod = "hba-method",
         HbaNoEntry = "hba-no-entry",
         HbaNoEntryForClients = "hba-no-entry-for-clients",
         HbaReject = "hba-reject",
@@ -164,6 +167,7 @@ worded! {
         SslRequired = "ssl-required",
         StandbyAhead = "standby-ahead",
         StandbyFeedback = "standby-feedback",
+        StandbySignalRemoved = "standby-signal-removed",
         StandbySlots = "standby-slots",
         StandbysInACircle = "standbys-in-a-circle",
         Starting = "starting",

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::command::Command;
 use crate::vocabulary::sentences::{Sentences, Spoiler};
 use crate::{ExactStep, Stamp};
 
@@ -68,6 +69,9 @@ pub struct JournalEntry {
     pub spoilers: Vec<(Spoiler, String)>,
     /// The exact SQL, file lines or engine calls behind it.
     pub steps: Vec<ExactStep>,
+    /// The command for a whole region, if this entry starts one of its parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<Command>,
 }
 
 impl JournalEntry {
@@ -83,7 +87,16 @@ impl JournalEntry {
             explanation: String::new(),
             spoilers,
             steps: Vec::new(),
+            part_of: None,
         }
+    }
+
+    /// The command that it starts, as that was given.
+    pub fn given_command(&self) -> Option<&Command> {
+        let EntryKind::Command(command) = &self.kind else {
+            return None;
+        };
+        Some(self.part_of.as_ref().unwrap_or(command))
     }
 
     /// Its text, with the sentences that a lesson may hide.
@@ -120,6 +133,13 @@ impl Journal {
             self.dropped += 1;
         }
         self.entries.push_back(entry);
+    }
+
+    /// Records that the entries from this number on are the parts of one command.
+    pub(crate) fn mark_as_parts(&mut self, first: usize, whole: &Command) {
+        for entry in self.entries.iter_mut().skip(first.saturating_sub(self.dropped)) {
+            entry.part_of = Some(whole.clone());
+        }
     }
 
     /// Removes the entries from this number on.

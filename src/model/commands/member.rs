@@ -8,6 +8,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::roles;
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::nodes::topology::MAX_STANDBYS;
 use crate::cluster::old_rules::OldRule;
 use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_primary, require_running, require_unused_name,
@@ -34,7 +35,7 @@ impl CommandHandler for MemberCommand {
             Self::FollowAll(upstream) => follow::validate_follow_all(model, upstream),
             Self::Rejoin { node, method } => rejoin::validate_rejoin(model, node, *method),
             Self::Add { name, from } => validate_add(model, name, from.as_ref()),
-            Self::AddFresh(name) | Self::AddEmpty(name) => require_unused_name(model, name),
+            Self::AddFresh(name) | Self::AddEmpty(name) => require_room_for(model, name),
             Self::Remove(n) => validate_remove(model, n),
         }
     }
@@ -177,8 +178,18 @@ impl CommandHandler for MemberCommand {
     }
 }
 
-fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> ValidationResult {
+fn require_room_for(model: Model, name: &NodeName) -> ValidationResult {
     require_unused_name(model, name)?;
+    if model.members().count() > MAX_STANDBYS as usize {
+        return Err(format!(
+            "a primary can have at most {MAX_STANDBYS} other servers; `remove` one first"
+        ));
+    }
+    Ok(())
+}
+
+fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> ValidationResult {
+    require_room_for(model, name)?;
     match from {
         Some(from) => require_running(model, from),
         None => require_primary(model.primary_node()),

@@ -116,7 +116,10 @@ pub(crate) fn require_target(lab: &Lab, command: &Command) -> Result<(), String>
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
 pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
     if let Some(parts) = commands_for_nodes(lab, &command) {
-        return combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
+        let first_entry = lab.shared.journal.total_entries_written();
+        let accepted = combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
+        lab.shared.journal.mark_as_parts(first_entry, &command);
+        return accepted;
     }
     start_in_groups(lab, &command, |model, command| {
         requests::start_or_defer_command(model, command, origin)

@@ -93,13 +93,8 @@ impl CommandHandler for SharedRowsCommand {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let [a, b] = self.named_groups();
-        let (a_to_b, b_to_a) = subscriptions_between(model.view(), a, b)?;
-        let pair = ReplicationPair {
-            nodes: [a_to_b.publisher.clone(), a_to_b.subscriber.clone()],
-            subscriptions: [b_to_a.name(), a_to_b.name()],
-        };
-
-        Ok(Started::Work(match self {
+        let pair = pair_of(model.view(), a, b)?;
+        let action = match self {
             Self::Conflict(kind, _) => Action::Conflict(*kind, pair),
             Self::Diff { table, .. } => Action::Diff(pair, table.clone()),
             Self::Contend(_) => Action::Contend(pair),
@@ -113,22 +108,30 @@ impl CommandHandler for SharedRowsCommand {
                 keep: usize::from(keep == b),
                 table: table.clone().filter(|table| table != ITEMS),
             },
-        }))
+        };
+        Ok(Started::Work(self.with_other_groups(model.view(), action)))
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         if let Some(copies) = diff_result_of(ended.outcome) {
-            model
-                .shared
-                .record_comparison(self.named_groups(), self.named_tables(), copies);
-            model
-                .shared
-                .record_conflict_row(self.named_groups(), conflict_of(ended.outcome));
+            let tables = self.named_tables();
+            let shared = &mut *model.shared;
+            for (sides, result) in &copies.others {
+                shared.record_comparison(sides, tables, result);
+            }
+            // This comes last, because the last comparison is the one that conditions and the picture refer to.
+            shared.record_comparison(self.named_groups(), tables, copies);
+            shared.record_conflict_row(self.named_groups(), conflict_of(ended.outcome));
+
             let sides = self.named_groups().each_ref();
-            if self.named_tables() == Some(ALL_TABLES) {
-                model.shared.record_full_diff(sides, copies, self.replaced_group());
+            if tables == Some(ALL_TABLES) {
+                shared.record_full_diff(sides, copies, self.replaced_group());
             } else if self.replaced_group().is_some() {
-                model.shared.record_partial_repair(sides);
+                shared.record_partial_repair(sides);
+            }
+            shared.end_doubt_after_conflict(sides, tables, copies);
+            for (sides, result) in &copies.others {
+                shared.record_further_comparison(sides.each_ref(), tables, result);
             }
         }
 
@@ -153,6 +156,45 @@ impl CommandHandler for SharedRowsCommand {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let (tone, text) = self.describe_sides(model, ended);
+        match diff_result_of(ended.outcome).and_then(DiffResult::describe_others) {
+            Some(others) if tone == Tone::Good => (Tone::Warn, format!("{text}. But {others}")),
+            Some(others) => (tone, format!("{text}. Also, {others}")),
+            None => (tone, text),
+        }
+    }
+}
+
+impl SharedRowsCommand {
+    /// A third primary gets both sides' writes, in an order of its own, but no repair. So it is compared too.
+    fn with_other_groups(&self, model: Model, action: Action) -> Action {
+        let sides = self.named_groups();
+        let mut pairs = Vec::new();
+        for other in model.shared.group_names.iter().filter(|group| !sides.contains(group)) {
+            for side in sides {
+                let pair = pair_of(model, side, other).ok();
+                pairs.extend(pair.map(|pair| ([side.clone(), other.clone()], pair)));
+            }
+        }
+        if pairs.is_empty() || matches!(self, Self::Diff { .. } | Self::Rehearse(_)) {
+            return action;
+        }
+
+        let mut subscriptions = model.shared.subscription_status.iter();
+        let is_out_of_reach = |status: &SubscriptionStatus| {
+            let is_unread = status.state == SubscriptionState::Unseen || status.publisher_is_down;
+            is_unread || model.is_link_cut(&status.publisher, &status.subscriber)
+        };
+        Action::ThenCompareOthers {
+            action: Box::new(action),
+            pairs,
+            tables: self.named_tables().filter(|tables| *tables != ITEMS).map(str::to_owned),
+            can_compare: !subscriptions.any(is_out_of_reach),
+        }
+    }
+
+    /// The result for the two groups that it names.
+    fn describe_sides(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         let [a, b] = self.named_groups();
         match (self, ended.outcome) {
             (Self::Conflict(kind, _), OpOutput::ConflictMade(outcome)) => {
@@ -282,6 +324,14 @@ fn conflict_outcome_table(
         rows,
         ..SqlResult::default()
     }
+}
+
+fn pair_of(model: Model, a: &GroupName, b: &GroupName) -> Result<ReplicationPair, String> {
+    let (a_to_b, b_to_a) = subscriptions_between(model, a, b)?;
+    Ok(ReplicationPair {
+        nodes: [a_to_b.publisher.clone(), a_to_b.subscriber.clone()],
+        subscriptions: [b_to_a.name(), a_to_b.name()],
+    })
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.

@@ -39,6 +39,10 @@ impl CommandHandler for WhyCommand {
         let warnings = statuses.iter().flat_map(|status| &status.warnings);
         let mut texts: Vec<String> = problems.map(Diagnosis::describe).collect();
         texts.extend(warnings.map(|warning| format!("warning: {}", warning.describe())));
+        let stale = statuses
+            .iter()
+            .filter(|status| status.healthy && status.has_stale_reads);
+        texts.extend(stale.map(NodeStatus::describe_health));
         if texts.is_empty() {
             texts.push(match &statuses[..] {
                 [only] => only.describe_health(),

@@ -148,7 +148,8 @@ impl Model<'_> {
         (!is_in_progress && self.would_accept(&step.command)).then_some(step)
     }
 
-    pub(super) fn has_just_failed(self, command: &Command) -> bool {
+    /// Whether this command has failed within the last minute.
+    pub fn has_just_failed(self, command: &Command) -> bool {
         let mut failures = self.failed_commands.iter();
         failures.any(|(at, failed)| failed == command && self.shared.now.ms_since(*at) < RETRY_AFTER_MS)
     }

@@ -37,6 +37,8 @@ const MAX_INCIDENT_MS: u64 = 900_000;
 /// Without an acknowledgement for this long, the writer's last report decides the clients' state. It comes every 250
 /// ms.
 const QUIET_MS: u64 = 300;
+/// At the lowest rate, the clients write once a second. After this long without an acknowledgement, they are idle.
+const IDLE_MS: u64 = 2_000;
 /// A shorter outage on one server is a single failed write among others.
 const MIN_OUTAGE_MS: u64 = 100;
 
@@ -162,6 +164,16 @@ impl IncidentLog {
     /// Whether writes have failed, and none has been acknowledged for a while.
     pub(crate) fn are_clients_failing(&self) -> bool {
         self.lanes.iter().any(|lane| lane.state() == LaneState::Failing)
+    }
+
+    pub fn state_of_clients(&self) -> LaneState {
+        let lane = self.lanes.iter().find(|lane| lane.owner == LaneOwner::Clients);
+        lane.map_or(LaneState::Absent, Lane::state)
+    }
+
+    /// When the last write was acknowledged.
+    pub fn last_acknowledged_at(&self) -> Option<Stamp> {
+        self.acks.last_at()
     }
 
     /// The longest time without an acknowledged write since the cluster was built, in milliseconds. Commits that only
@@ -335,8 +347,13 @@ impl IncidentLog {
         } else if self.has_failed || is_refused {
             LaneState::Failing
         } else {
-            return;
+            return self.end_overdue_acknowledgements();
         };
+
+        // An outage counts from the last write, even if its cause is only known now.
+        if state.is_outage() {
+            self.clients_lane().spans.pop_if(|span| span.state == LaneState::Idle);
+        }
 
         // A span of acknowledged writes ends with the last of them.
         let was_acknowledged = self.clients_lane().state() == LaneState::Acknowledged;
@@ -345,6 +362,16 @@ impl IncidentLog {
             _ => self.now,
         };
         self.enter_client_state(from, state, None);
+    }
+
+    fn end_overdue_acknowledgements(&mut self) {
+        if let Some(last) = self.acks.last_at()
+            && self.now.ms_since(last) >= IDLE_MS
+            && self.state_of_clients() == LaneState::Acknowledged
+        {
+            self.clients_lane()
+                .enter(Stamp(last.0.saturating_add(1)), LaneState::Idle, None);
+        }
     }
 
     fn enter_client_state(&mut self, from: Stamp, state: LaneState, server: Option<&NodeName>) {
@@ -371,6 +398,8 @@ impl IncidentLog {
             return;
         }
 
+        // After a stall, the answers may come before the next tick.
+        self.end_overdue_acknowledgements();
         let lanes = &self.lanes;
         let writes = answers.iter().filter(is_acked).map(|(range, _)| *range);
         self.acks.record(now, writes, || {

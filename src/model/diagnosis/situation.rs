@@ -2,7 +2,7 @@
 //!
 //! It is derived from the model whenever it is needed, so it can't outlive its truth. Only two situations are about the
 //! past: a failover's result, and lost writes. They last until the next action, which is any command that a read-only
-//! lab would refuse.
+//! lab would refuse. In a sandbox, they also give way to a present fault once they are old.
 //!
 //! # Example
 //!
@@ -10,11 +10,15 @@
 //! `thaw s1` it is `Ok`, after `kill p` it has `NoPrimary`, and after `failover` it has `FailedOver`. That p is still
 //! down becomes a `Fault` with the next action.
 
+mod unsettled;
+
+pub use self::unsettled::Unsettled;
 use crate::cluster::failover::lost_writes::{CountedLoss, EarlierLoss};
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
 use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
-use crate::cluster::nodes::topology::GroupName;
+use crate::cluster::network::links::LinkEnd;
+use crate::cluster::nodes::topology::{GroupName, RegionName};
 use crate::cluster::symptom::{Badge, Level};
 use crate::cluster::work::ledger;
 use crate::cluster::work::loss_estimate::LossEstimate;
@@ -24,6 +28,9 @@ use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
 
 /// For this long after a promotion, clients that fail are still on their way to the new primary.
 const RECONNECT_MS: u64 = 5_000;
+
+/// A result is old after this long.
+const NEWS_MS: u64 = 15_000;
 
 /// The variants are in the order of their importance.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,6 +62,9 @@ pub enum Situation {
     StaleReads(StaleShare),
     /// The clients can write, but something is wrong. The list is never empty.
     Fault(Vec<Trouble>),
+    /// Something isn't working yet, or has only just stopped, so it is no finding.
+    Settling(Unsettled),
+    /// Every server is up, every link is whole, and no rows are known or suspected to differ.
     Ok,
 }
 
@@ -77,11 +87,35 @@ impl Failover {
     pub fn has_earlier_loss(&self) -> bool {
         self.earlier_loss.is_some() || self.earlier_transactions > 0
     }
+}
 
-    fn may_have_lost_transactions(&self) -> bool {
-        self.transactions
-            .as_ref()
-            .is_some_and(|count| count.may_have_transactions())
+/// What a change of the primary has done to the commits. The state line and the old primary's bar both show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Lossy,
+    /// No acknowledged write and no transaction of the user's is known or estimated to be lost.
+    Lossless,
+    Unknown,
+}
+
+impl Outcome {
+    /// `transactions` are those beyond the fork; None until they have been counted.
+    pub fn of(loss: Loss, transactions: Option<&TransactionCount>) -> Self {
+        if loss.is_loss() || transactions.is_some_and(|count| count.transactions > 0) {
+            return Self::Lossy;
+        }
+        let Some(count) = transactions.filter(|count| !count.may_have_uncounted_rows()) else {
+            return Self::Unknown;
+        };
+
+        // If the clients have writes beyond the fork, an estimate can't tell that none of them was acknowledged.
+        match loss {
+            Loss::Counted(_)
+            | Loss::CountedWithEarlier(_)
+            | Loss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => Self::Lossless,
+            Loss::Estimated(LossEstimate::About(_)) if count.client_writes == 0 => Self::Lossless,
+            Loss::Estimated(_) => Self::Unknown,
+        }
     }
 }
 
@@ -121,10 +155,19 @@ pub enum Trouble {
     /// The writer is paused, because the disk has only so many free bytes.
     LowDisk(u64),
     Fault(Fault),
+    /// All servers of this region are down. It has several, and this stands for their faults.
+    RegionDown(RegionName),
     /// The holder of Patroni's leader key isn't renewing it.
     LeaseNotRenewed(NodeName),
     NoLeader,
     Finding(Badge),
+}
+
+impl Trouble {
+    /// Whether everything still works.
+    pub fn is_warning(&self) -> bool {
+        matches!(self, Self::Finding(badge) if badge.level == Level::Warning)
+    }
 }
 
 /// What a situation means for the clients.
@@ -154,7 +197,8 @@ impl Situation {
             Self::ClientsMoved(_) => 9,
             Self::StaleReads(_) => 10,
             Self::Fault(_) => 11,
-            Self::Ok => 12,
+            Self::Settling(_) => 12,
+            Self::Ok => 13,
         }
     }
 
@@ -167,12 +211,7 @@ impl Situation {
             | Self::WentBack(_)
             | Self::LostWrites(..) => Severity::Suffering,
             Self::Stale(_) | Self::ClientsMoved(_) | Self::StaleReads(_) | Self::Fault(_) => Severity::AtRisk,
-            Self::FailedOver(failover, Loss::Counted(0))
-                if !failover.has_earlier_loss() && !failover.may_have_lost_transactions() =>
-            {
-                Severity::Fine
-            }
-            Self::Resetting | Self::FailedOver(..) => Severity::Notice,
+            Self::Resetting | Self::FailedOver(..) | Self::Settling(_) => Severity::Notice,
             Self::Ok => Severity::Fine,
         }
     }
@@ -185,7 +224,8 @@ impl Lab {
         let mut worst = (first, first.situation());
         for model in self.iter().filter(|model| model.number != first.number) {
             // Every group's troubles include those of the others.
-            if let Some(situation) = model.situation_of_clients()
+            let situation = model.situation_of_clients();
+            if let Some(situation) = situation.or_else(|| model.unsettled().map(Situation::Settling))
                 && situation.rank() < worst.1.rank()
             {
                 worst = (model, situation);
@@ -210,7 +250,7 @@ impl Model<'_> {
 
         let troubles = self.troubles();
         if troubles.is_empty() {
-            Situation::Ok
+            self.unsettled().map_or(Situation::Ok, Situation::Settling)
         } else {
             Situation::Fault(troubles)
         }
@@ -283,14 +323,47 @@ impl Model<'_> {
 
         let verification = self.current_verification();
         let verification = verification.filter(|verification| !self.has_action_since(verification.asked));
-        let Some(change) = self
+        let change = self
             .last_promotion()
-            .filter(|change| self.is_news(change, verification))
-        else {
+            .filter(|change| self.is_news(change, verification));
+        let news_at = change
+            .map(|change| change.at)
+            .max(verification.map(|verification| verification.at))?;
+        if self.is_outranked(news_at) {
+            return None;
+        }
+
+        let Some(change) = change else {
             let verification = verification.filter(|verification| verification.has_loss())?;
             return Some(Situation::LostWrites(None, Loss::Counted(verification.lost)));
         };
+        let (failover, loss) = self.result_of(change);
+        Some(match Outcome::of(loss, failover.transactions.as_deref()) {
+            Outcome::Lossy => Situation::LostWrites(Some(failover), loss),
+            Outcome::Lossless | Outcome::Unknown => Situation::FailedOver(failover, loss),
+        })
+    }
 
+    /// Whether a result from this time is old, and something else is wrong now. A lesson's text may be about it for longer.
+    fn is_outranked(self, news_at: Stamp) -> bool {
+        if self.shared.script.is_some() || self.shared.now.ms_since(news_at) < NEWS_MS {
+            return false;
+        }
+        self.stale_reads().is_some() || !self.other_troubles().iter().all(Trouble::is_warning)
+    }
+
+    /// The outcome of the change that has left this server's history behind, if there is one.
+    pub fn outcome_for(self, node: &Node) -> Option<Outcome> {
+        let (failover, loss) = self.result_of(self.change_that_abandoned(node)?);
+        let outcome = Outcome::of(loss, failover.transactions.as_deref());
+        // A second primary may acknowledge a write at any moment.
+        if outcome == Outcome::Lossless && self.rival_primaries().next().is_some() {
+            return Some(Outcome::Unknown);
+        }
+        Some(outcome)
+    }
+
+    fn result_of(self, change: &PrimaryChange) -> (Failover, Loss) {
         // A lesson may ask what was lost, so it gets no estimates.
         let has_estimates = self.shared.script.is_none();
         let may_count = (has_estimates || change.counted.is_some()) && !self.shared.disclosure().hides_causes;
@@ -311,12 +384,7 @@ impl Model<'_> {
             None if has_estimates => Loss::Estimated(self.estimate_loss_by(change)),
             None => Loss::Estimated(LossEstimate::Unknown),
         };
-
-        Some(if loss.is_loss() || lost_now > 0 {
-            Situation::LostWrites(Some(failover), loss)
-        } else {
-            Situation::FailedOver(failover, loss)
-        })
+        (failover, loss)
     }
 
     /// Whether the state line is about this promotion. After an action, a new `verify` brings the promotion back only
@@ -346,6 +414,44 @@ impl Model<'_> {
         entries.take_while(|entry| entry.at > since).any(is_action)
     }
 
+    /// What is wrong, besides the failure of a primary that a failover has answered, or that the clients have left.
+    pub fn other_troubles(self) -> Vec<Trouble> {
+        let is_failed_primary = |name: &NodeName| {
+            self.node(name)
+                .is_some_and(|node| node.is_primary() && node.has_failed())
+        };
+        let is_its_end = |end: &LinkEnd| end.node().is_some_and(is_failed_primary);
+        let mut troubles = self.troubles();
+        troubles.retain(|trouble| match trouble {
+            Trouble::Fault(Fault::Down(name) | Fault::Frozen(name)) => !is_failed_primary(name),
+            Trouble::Fault(Fault::Link(fault)) => !is_its_end(&fault.from) && !is_its_end(&fault.to),
+            Trouble::Fault(Fault::Isolated(end)) => !is_its_end(end),
+            Trouble::LowDisk(_)
+            | Trouble::Fault(_)
+            | Trouble::RegionDown(_)
+            | Trouble::LeaseNotRenewed(_)
+            | Trouble::NoLeader
+            | Trouble::Finding(_) => true,
+        });
+        troubles
+    }
+
+    /// The faults of the whole lab. Those of a region's servers are one, if all are down.
+    fn faults_by_region(self) -> Vec<Trouble> {
+        let mut faults = self.lab_faults();
+        let mut troubles = Vec::new();
+        for region in self.shared.regions.region_names() {
+            let nodes = self.shared.regions.nodes_in(region);
+            let parts: Vec<Fault> = nodes.cloned().map(Fault::Down).collect();
+            if parts.len() > 1 && parts.iter().all(|part| faults.contains(part)) {
+                faults.retain(|fault| !parts.contains(fault));
+                troubles.push(Trouble::RegionDown(region.clone()));
+            }
+        }
+        troubles.extend(faults.into_iter().map(Trouble::Fault));
+        troubles
+    }
+
     /// What is wrong in the whole lab: faults before the findings that they don't explain. A task may hide the faults.
     pub fn troubles(self) -> Vec<Trouble> {
         let mut troubles = Vec::new();
@@ -353,7 +459,7 @@ impl Model<'_> {
             troubles.extend(self.shared.disk_free.map(Trouble::LowDisk));
         }
         if !self.shared.disclosure().hides_faults {
-            troubles.extend(self.lab_faults().into_iter().map(Trouble::Fault));
+            troubles.extend(self.faults_by_region());
         }
         if let Some(patroni) = &self.patroni {
             if let Some(lease) = patroni.expiring_lease() {

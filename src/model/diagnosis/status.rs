@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::symptom::Symptom;
+use crate::cluster::work::stale_share::StaleShare;
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::Finding;
 use crate::vocabulary::text::{count_with_noun, format_bytes};
@@ -36,6 +37,9 @@ pub struct NodeStatus {
     pub subscriptions: usize,
     /// Whether it was seen working, and so has no problems.
     pub healthy: bool,
+    /// Whether a sandbox's readers are getting stale rows from it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_stale_reads: bool,
     /// What doesn't work now.
     pub problems: Vec<Diagnosis>,
     /// Where harm is growing, or a safeguard is missing.
@@ -52,6 +56,12 @@ impl NodeStatus {
     /// The sentence about a node without problems.
     pub fn describe_health(&self) -> String {
         let name = &self.name;
+        if self.has_stale_reads {
+            return format!(
+                "{name} is working, but some of its reads are stale, because commits return before it has replayed \
+                 them. To prevent that, make it a synchronous standby, and use `commit remote_apply`"
+            );
+        }
         if !self.warnings.is_empty() {
             return format!(
                 "{name} is working, but has {}",
@@ -114,6 +124,8 @@ impl<'a> Model<'a> {
             lag_bytes: lag.map(|lag| lag.bytes),
             subscriptions: node.subscriptions().len(),
             healthy: problems.is_empty(),
+            has_stale_reads: self.shared.script.is_none()
+                && self.readers.stale_share_of(&node.name) > Some(StaleShare::None),
             problems: in_words(&problems),
             warnings: in_words(&warnings),
         }

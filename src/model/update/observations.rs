@@ -13,7 +13,7 @@ use crate::cluster::restore::{self, copies};
 use crate::cluster::wording;
 use crate::cluster::work::write_results;
 use crate::commands::requests;
-use crate::diagnosis::{journal, old_errors};
+use crate::diagnosis::{clients, journal, old_errors};
 use crate::update::log_lines;
 use crate::vocabulary::durations::format_seconds;
 use crate::vocabulary::error_report::ErrorReport;
@@ -103,7 +103,7 @@ pub(super) fn on_observation(model: &mut ModelMut, observation: Observation) -> 
             }
         }
         Observation::Node(name, NodeObservation::Wal(reading)) => {
-            wal_counts::readings::on_reading(model, &name, *reading)
+            wal_counts::readings::on_reading(model, &name, *reading);
         }
         Observation::Node(name, NodeObservation::Log(lines)) => log_lines::on_log_lines(model, &name, lines),
     }
@@ -438,6 +438,7 @@ pub(super) fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
     report_link_state_changes(model, None);
     lifecycle::report_exits(model);
     journal::report_findings(model);
+    clients::record_hold_up(model);
     restore::follow_store(model);
 
     let mut effects = roles::follow_primary(model);

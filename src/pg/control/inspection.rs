@@ -185,6 +185,15 @@ impl Control {
         .await
     }
 
+    /// Whether it has `primary_conninfo`, but would start as a primary.
+    pub async fn lacks_standby_signal(&self) -> Result<bool, ControlError> {
+        self.with_shared_session(async |session| {
+            let statement = session.statement(inspection::LACKS_STANDBY_SIGNAL).await?;
+            Ok(session.client.query_opt(&statement, &[]).await?.is_some())
+        })
+        .await
+    }
+
     /// Asks this server about a subscription that connects to its database `database`.
     pub async fn inspect_publisher(
         &self,

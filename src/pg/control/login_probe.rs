@@ -4,6 +4,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
+use replab_model::cluster::log::known_errors::{Remedy, find_client_error};
+
 use crate::connect::PgConnection;
 use crate::control::session::ControlSession;
 use crate::control::{Control, ControlError};
@@ -23,12 +25,14 @@ pub(super) struct LoginProbe {
     /// How many attempts in a row have failed.
     failures: u32,
     error: Option<ControlError>,
+    /// Whether `pg_hba.conf` has caused that error.
+    is_due_to_hba: bool,
 }
 
 impl LoginProbe {
     fn is_due(&self, now: Instant) -> bool {
         // Only a reload changes `pg_hba.conf`.
-        if self.error.as_ref().is_some_and(ControlError::is_refusal_by_hba) {
+        if self.is_due_to_hba {
             return false;
         }
 
@@ -77,11 +81,13 @@ impl Control {
             Some(probe) if !probe.is_due(Instant::now()) => probe,
             earlier => {
                 let mut error = self.with_dedicated_session(limit, async |_| Ok(())).await.err();
+                let mut is_due_to_hba = error.as_ref().is_some_and(ControlError::is_refusal_by_hba);
                 if error.is_none() && earlier.is_none() {
                     error = overload::timeout(limit, self.refusal_of_application(&session))
                         .await
                         .ok()
                         .flatten();
+                    is_due_to_hba = error.is_some();
                 }
                 let earlier_failures = earlier.map_or(0, |probe| probe.failures);
                 LoginProbe {
@@ -89,6 +95,7 @@ impl Control {
                     last_attempt: Instant::now(),
                     failures: if error.is_some() { earlier_failures + 1 } else { 0 },
                     error,
+                    is_due_to_hba,
                 }
             }
         };
@@ -115,7 +122,9 @@ impl Control {
             None => PgConnection::open(self.address(), credentials, login.database, sql::CONTROL_NAME).await,
         };
         let error = ControlError::from_connect_error(self.address(), connection.err()?);
-        error.is_refusal_by_hba().then_some(error)
+        let known = find_client_error(&error.to_string());
+        let is_due_to_hba = error.is_refusal_by_hba() || known.is_some_and(|known| known.remedy == Remedy::ChangeHba);
+        is_due_to_hba.then_some(error)
     }
 }
 
@@ -132,6 +141,7 @@ mod tests {
                 last_attempt,
                 failures,
                 error: None,
+                is_due_to_hba: false,
             };
             let is_due_after = |seconds| probe.is_due(last_attempt + Duration::from_secs(seconds));
             assert!(!is_due_after(seconds - 1) && is_due_after(seconds), "{failures}");

@@ -126,12 +126,21 @@ WHERE type IS NULL AND error IS NOT NULL AND (pg_stat_file(current_setting('hba_
 pub const EXPLAIN_CONFIG_ERRORS: &str =
     "SELECT set_config('client_min_messages', 'debug3', true); SELECT FROM pg_show_all_file_settings()";
 
-/// A row if the role `$1` and the database `$2` exist, and `pg_hba.conf` either has a `reject` line, or has no line of
-/// the type `$3` for everyone.
+/// A row if the role `$1` and the database `$2` exist, and `pg_hba.conf` either has a line that a password doesn't pass, or
+/// has no line of the type `$3` for everyone. The lab's own line for `postgres` doesn't count for other roles.
 pub const MAY_REFUSE_APPLICATION: &str = "\
 SELECT FROM pg_roles, pg_database WHERE rolname = $1::text AND datname = $2::text
-    AND (SELECT bool_or(auth_method = 'reject') OR NOT bool_or(type = $3::text AND database = '{all}' AND user_name = '{all}'
+    AND (SELECT bool_or(auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'trust') AND (user_name <> '{postgres}' OR $1::text = 'postgres'))
+        OR NOT bool_or(type = $3::text AND database = '{all}' AND user_name = '{all}'
         AND coalesce(address, 'all') IN ('all', '0.0.0.0')) FROM pg_hba_file_rules)";
+
+/// A row if `primary_conninfo` is set, but no signal file makes the server use it at a start. A promoted server keeps that
+/// setting, so a primary only counts on its first timeline.
+pub const LACKS_STANDBY_SIGNAL: &str = "\
+SELECT WHERE CASE WHEN current_setting('primary_conninfo') = '' THEN false
+    WHEN (pg_stat_file('standby.signal', true)).size IS NOT NULL OR (pg_stat_file('recovery.signal', true)).size IS NOT NULL THEN false
+    WHEN pg_is_in_recovery() THEN true
+    ELSE pg_walfile_name(pg_current_wal_lsn()) LIKE '00000001%' END";
 
 /// Those of the tables `$1` that this database doesn't have.
 pub const MISSING_TABLES: &str = "SELECT name FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL";

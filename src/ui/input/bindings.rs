@@ -5,8 +5,8 @@ use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, heal_all,
     leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom, open_history,
     promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page, select_next_group,
-    selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_freeze,
-    toggle_mouse_capture, toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
+    selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_cut, toggle_freeze,
+    toggle_mouse_capture, toggle_replay_pause, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
 use replab_model::cluster::command::{
@@ -56,9 +56,9 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(&[C('f')], "freeze", Action(toggle_freeze))
         .hint(3)
         .help("freeze the node (connected, but silent), or thaw it"),
-    Node.new_binding(&[C('x')], "cut", Action(toggle_upstream_link_cut))
+    Node.new_binding(&[C('x')], "cut", Action(toggle_cut))
         .hint(4)
-        .help("cut the link to its upstream (silent, both directions), or heal it"),
+        .help("silently cut it off from its upstream or from the other primaries, or heal that"),
     Node.new_binding(&[C('p')], "promote", Action(promote))
         .hint(5)
         .help("make this standby a primary; the rule isn't carried over"),

@@ -6,13 +6,14 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
-use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
+use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::time_axis::TimeAxis;
 use replab_model::{Lab, Model, NodeName, Stamp};
 
+use crate::panels::latency;
 use crate::screen::layout;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -31,9 +32,6 @@ const STACKED_HEIGHT: u16 = 17;
 
 /// With fewer lines than a legend, three rows and the axis need, a graph can't be read, and shows only its numbers.
 const MIN_HEIGHT: u16 = 5;
-
-/// A commit that has waited for longer gets a line of its own.
-const LONG_WAIT_US: u64 = 50_000;
 
 /// At most this many events are marked.
 const MAX_MARKS: usize = 12;
@@ -159,14 +157,18 @@ impl GraphData<'_> {
 
     /// Draws a plot below the entries of its legend that fit.
     fn draw(&self, buf: &mut Buffer, area: Rect, legend: Vec<[Span<'static>; 2]>, plot: &Plot, view: &View) {
-        let all_spans = legend.as_flattened().len();
-        let mut legend = widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2);
-        if legend.spans.len() < all_spans {
-            legend.push_span("…");
-        }
-        widgets::line(buf, area, legend);
+        draw_legend(buf, area, legend);
         plot.draw(buf, plot_area(area), self.axis, view);
     }
+}
+
+fn draw_legend(buf: &mut Buffer, area: Rect, entries: Vec<[Span<'static>; 2]>) {
+    let all_spans = entries.as_flattened().len();
+    let mut legend = widgets::hint_line(entries.into_iter(), usize::from(area.width) + 2);
+    if legend.spans.len() < all_spans {
+        legend.push_span("…");
+    }
+    widgets::line(buf, area, legend);
 }
 
 fn legend_entry(name: &str, style: Style, value: &str, theme: &Theme) -> [Span<'static>; 2] {
@@ -240,13 +242,6 @@ fn lag_of(point: &ChartPoint, name: &NodeName, expected: usize, view: &View) -> 
 fn latency_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let theme = &view.theme;
     let pulse = &data.model.writer.pulse;
-    let lines = [
-        data.series("", theme.info, &|point| point.p99_us.map(|us| us as f64)),
-        data.series("", theme.good, &|point| point.p50_us.map(|us| us as f64)),
-        data.series("waiting", theme.warn, &|p| {
-            (p.oldest_us > LONG_WAIT_US).then_some(p.oldest_us as f64)
-        }),
-    ];
 
     let entry = |name, style, us: Option<u64>| {
         let value = us.map_or_else(|| "–".to_owned(), metrics::format_micros);
@@ -258,18 +253,13 @@ fn latency_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
         legend.push(legend_entry("waiting", theme.warn, &age, theme));
     }
     legend.extend([
-        entry("p50", theme.good, pulse.p50_us),
-        entry("p99", theme.info, pulse.p99_us),
+        entry("p50", theme.steps[1], pulse.p50_us),
+        entry("p99", theme.dim, pulse.p99_us),
         entry("max", theme.dim, pulse.max_us),
     ]);
 
-    let plot = Plot {
-        moments: &data.moments,
-        series: &lines,
-        scale: Scale::Logarithmic(100.0),
-        format: format_axis_micros,
-    };
-    data.draw(buf, area, legend, &plot, view);
+    draw_legend(buf, area, legend);
+    latency::render(buf, plot_area(area), data.axis, &[data.model], theme);
 }
 
 fn throughput_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
@@ -340,14 +330,13 @@ fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
     }
 
     marks.sort();
+    marks.dedup();
     marks.split_off(marks.len().saturating_sub(MAX_MARKS))
 }
 
 /// The command that an entry starts; None for other entries, for SQL, and for the lab's own commands.
 fn command_mark_label(entry: &JournalEntry) -> Option<String> {
-    let EntryKind::Command(command) = &entry.kind else {
-        return None;
-    };
+    let command = entry.given_command()?;
     let is_marked = entry.actor != Actor::Lab && command.sql().is_none();
     is_marked.then(|| prose::clip(&command.to_string(), MAX_MARK_WIDTH))
 }

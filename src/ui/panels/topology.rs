@@ -13,7 +13,9 @@ mod strip;
 mod tree;
 pub(crate) mod wal_bars;
 
+pub use links::StreamState;
 pub(crate) use tree::upstream;
+pub use wal_bars::server_marks::{BarNote, ServerMarks};
 
 pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     if area.height == 1 {

@@ -78,7 +78,7 @@ impl<'a> Status<'a> {
         let hides_warning = hidden.hides_diagnosis && !self.model.badges().is_empty();
         match self.situation {
             Situation::Stale(_) => false,
-            Situation::Ok if hidden.hides_faults || hides_warning => true,
+            Situation::Ok | Situation::Settling(_) if hidden.hides_faults || hides_warning => true,
             _ => title::is_secret(self.model, view),
         }
     }

@@ -53,7 +53,7 @@ fn situation_sentence(lab: &Lab, view: &View) -> (String, Style) {
         Some(group)
             if !matches!(
                 situation,
-                Situation::Fault(_) | Situation::ClientsMoved(_) | Situation::Ok
+                Situation::Fault(_) | Situation::ClientsMoved(_) | Situation::Settling(_) | Situation::Ok
             ) =>
         {
             format!("{group}: {brief}")

@@ -34,7 +34,7 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
             Some(s) if node.is_restored && s.role == Role::Primary => badge("◈", "restored", theme.info),
             Some(s) if node.is_restored && s.replay_paused => badge("◈", "at target", theme.info),
             Some(_) if node.is_restored => badge("◈", "restoring", theme.dim),
-            Some(s) if s.role == Role::Primary => badge("◆", PRIMARY, theme.primary),
+            Some(s) if s.role == Role::Primary || model.is_just_promoted(node) => badge("◆", PRIMARY, theme.primary),
             Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => badge("◇", "no replay", theme.bad),
             Some(_) if node.is_at_recovery_target() => badge("◇", "at target", theme.warn),
             Some(s) if s.replay_paused => badge("◇", "paused", theme.warn),

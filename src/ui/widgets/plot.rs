@@ -32,8 +32,6 @@ pub(crate) enum Scale {
     Decimal(f64),
     /// The same with powers of two, for bytes.
     Binary(f64),
-    /// From this value up, over two powers of ten at least. Ticks are powers of ten.
-    Logarithmic(f64),
 }
 
 /// A line: one value for each moment of the plot. None is a gap.
@@ -60,10 +58,8 @@ pub(crate) struct Plot<'a> {
 #[derive(Clone, Copy)]
 struct ValueAxis {
     rows_apart: u16,
-    /// The difference between two ticks; on a logarithmic scale, between their logarithms.
+    /// The difference between two ticks.
     step: f64,
-    /// The lowest value of a logarithmic scale.
-    log_base: Option<f64>,
 }
 
 impl ValueAxis {
@@ -77,7 +73,6 @@ impl ValueAxis {
             Scale::Binary(top) => Self {
                 rows_apart,
                 step: least_step(top).log2().ceil().exp2(),
-                log_base: None,
             },
             Scale::Decimal(top) => {
                 let least = least_step(top);
@@ -89,29 +84,13 @@ impl ValueAxis {
                 Self {
                     rows_apart,
                     step: step.unwrap_or(10.0 * power),
-                    log_base: None,
-                }
-            }
-            Scale::Logarithmic(base) => {
-                let decades = ((greatest / base).log10().ceil() as u16).max(2);
-                let step = f64::from(decades.div_ceil(above.max(1)));
-                Self {
-                    rows_apart: (above / decades).max(1),
-                    step,
-                    log_base: Some(base),
                 }
             }
         }
     }
 
-    fn tick_value(self, tick: u16) -> f64 {
-        let value = f64::from(tick) * self.step;
-        self.log_base.map_or(value, |base| base * 10_f64.powf(value))
-    }
-
     /// The height of a value in dots. A tick is at the second dot of its row.
     fn dot(self, value: f64) -> i64 {
-        let value = self.log_base.map_or(value, |base| (value / base).max(1.0).log10());
         (value / self.step * f64::from(self.rows_apart * 4) + 1.5) as i64
     }
 }
@@ -189,7 +168,7 @@ impl Plot<'_> {
             .flat_map(|series| series.values.iter().flatten())
             .fold(0.0, |a, b| b.max(a));
         let values = ValueAxis::new(self.scale, greatest, area.height);
-        self.draw_value_axis(buf, area, values, greatest, &view.theme);
+        self.draw_value_axis(buf, area, values, &view.theme);
 
         let width = usize::from(area.width);
         let height = usize::from(area.height);
@@ -236,7 +215,7 @@ impl Plot<'_> {
         }
     }
 
-    fn draw_value_axis(&self, buf: &mut Buffer, area: Rect, values: ValueAxis, greatest: f64, theme: &Theme) {
+    fn draw_value_axis(&self, buf: &mut Buffer, area: Rect, values: ValueAxis, theme: &Theme) {
         let gutter = Rect {
             x: area.x.saturating_sub(GUTTER),
             width: GUTTER,
@@ -244,14 +223,12 @@ impl Plot<'_> {
         };
         for (row, y) in (0_u16..).zip((area.top()..area.bottom()).rev()) {
             let tick = row / values.rows_apart;
-            // The spare rows of a logarithmic axis would reach absurd values.
-            let is_spare = values.log_base.is_some() && tick > 2 && values.tick_value(tick - 1) >= greatest;
-            let is_tick = row.is_multiple_of(values.rows_apart) && !is_spare;
+            let is_tick = row.is_multiple_of(values.rows_apart);
             let line = if is_tick { '┤' } else { '│' };
             fill_row(buf, gutter.right() - 1..gutter.right(), y, line, theme.border);
 
             if is_tick {
-                let label = (self.format)(values.tick_value(tick));
+                let label = (self.format)(f64::from(tick) * values.step);
                 draw_text_at(buf, gutter, gutter.x, y, &format!("{label:>7}"), theme.dim);
             }
         }

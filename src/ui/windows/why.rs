@@ -63,7 +63,13 @@ impl WhyWindow {
 
         let mut lines = Vec::new();
         for status in self.statuses(model, view) {
-            if status.findings().next().is_none() {
+            if status.healthy && status.has_stale_reads {
+                lines.extend(prose::wrap(
+                    &format!("▲ {}", status.describe_health()),
+                    theme.warn,
+                    width,
+                ));
+            } else if status.findings().next().is_none() {
                 lines.extend(prose::wrap(
                     &format!("✔ {}", status.describe_health()),
                     theme.good,

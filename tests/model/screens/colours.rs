@@ -146,7 +146,7 @@ fn style_of(buffer: &Buffer, text: &str) -> ratatui::style::Style {
         let line: String = row.iter().map(ratatui::buffer::Cell::symbol).collect();
         Some(row[line[..line.find(text)?].chars().count()].style())
     });
-    found.unwrap_or_else(|| panic!("no {text}"))
+    found.unwrap_or_else(|| panic!("no {text} in\n{}", self::text(buffer)))
 }
 
 /// Without the engine, cards, replication status, metrics and charts are grey; with it none are.
@@ -162,7 +162,7 @@ fn stale_data_is_grey() {
             Panel::Writes,
             &["0/5A1C3F0", "9.0 kB behind", "███", "48,203"][..],
         ),
-        ((160, 45), Panel::Latency, &["⠤", "1.0 ms"]),
+        ((160, 45), Panel::Latency, &["▆▆▆▆", "1.0 ms"]),
         ((80, 24), Panel::Cluster, &["9.0 kB", "███", "1,266/s"]),
     ] {
         let view = super::at_panel(panel);

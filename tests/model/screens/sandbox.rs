@@ -404,21 +404,21 @@ fn refusal_to_continue_goes_with_its_reason() {
 }
 
 #[test]
-fn latency_labels_are_the_same_factor_apart() {
-    const LABELS: [&str; 7] = ["100 s", "10 s", "1 s", "100 ms", "10 ms", "1 ms", "0.1 ms"];
+fn the_latency_has_a_scale_and_flat_noise_and_hatches_blocked_commits() {
     let mut view = view();
     view.focus_on(Panel::Latency);
     for height in 24..60 {
         let drawn = picture(&models::frozen(), &view, (100, height));
-        let label = |line: &str| Some(line.strip_prefix('│')?.split_once('┤')?.0.trim().to_owned());
-        let at: Vec<usize> = drawn
-            .lines()
-            .filter_map(label)
-            .filter_map(|l| LABELS.iter().position(|x| *x == l))
-            .collect();
+        assert!(drawn.contains("20 ms "), "{drawn}");
 
+        // The noise before the freeze has one height, so each line has one kind of block at most.
+        let lines = drawn
+            .lines()
+            .filter(|line| line.starts_with('│') && line.contains("░░░"));
+        let blocks = |line: &str| line.chars().filter(|cell| ('▁'..='█').contains(cell)).collect();
+        let kinds: Vec<std::collections::BTreeSet<char>> = lines.map(blocks).collect();
         assert!(
-            at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]),
+            !kinds.is_empty() && kinds.iter().all(|kinds| kinds.len() <= 1),
             "{drawn}"
         );
     }

@@ -257,6 +257,13 @@ cases! {
     hba_reject_for_applications [in_docker_18: Extended]: "hba-reject-for-clients" on "s1", run(&[
         "shell s1 sed -i -e '1a local all replab_lesson reject' -e '1a host all replab_lesson all reject' $PGDATA/pg_hba.conf; pg_ctl reload",
     ]);
+    hba_method_for_applications: "hba-method" on "s1",
+        run(&["shell s1 sed -i '2a local all replab_lesson peer' $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    hba_method_for_everyone [in_docker_18: Extended]: "hba-method" on "s1",
+        run(&["shell s1 sed -i '1a host all all all ident' $PGDATA/pg_hba.conf; pg_ctl reload"]);
+    hba_method_that_no_client_speaks [in_docker_18: Extended]: "hba-method" on "s1", run(&[
+        "shell s1 sed -i -e '1a local all replab_lesson peer' -e '1a host all replab_lesson all gss' $PGDATA/pg_hba.conf; pg_ctl reload",
+    ]);
     read_only: "read-only" on "p", reload("p", "default_transaction_read_only = on");
     read_only_database: "read-only" on "p", run(&[
         "sql p ALTER DATABASE lab SET default_transaction_read_only = on",

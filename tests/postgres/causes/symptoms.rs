@@ -98,6 +98,12 @@ cases! {
         run(&["kill p", "promote s1", "start p"]);
     edit_is_not_reloaded [as_processes: Short]: ("p", Symptom::NotInForce, "not-reloaded"),
         append("p", "work_mem = 7MB", "true");
+    running_standby_loses_its_signal_file: ("s1", Symptom::NoStandbySignal, "standby-signal-removed"),
+        run(&["shell s1 rm $PGDATA/standby.signal"]);
+    primary_from_its_own_initdb_ignores_primary_conninfo: ("x", Symptom::NoStandbySignal, "conninfo-ignored"), steps([
+        run(&["add x fresh"]),
+        reload("x", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl'"),
+    ]);
     lock_holds_up_replay [in_docker_18: Extended]: ("s1", Symptom::NotReplaying, "recovery-conflict"),
         conflict("READ COMMITTED", &["sql p ALTER TABLE public.stock ADD note text"]);
     standby_streams_from_itself [in_docker_18: Extended]: ("s1", Symptom::NotConnected, "streams-from-itself"), steps([

@@ -273,6 +273,7 @@ pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps
 pub fn log_kind(model: &mut Lab, when: f64, who: Actor, kind: EntryKind, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
     model.shared.journal.add(JournalEntry {
+        part_of: None,
         explanation: String::new(),
         spoilers: Vec::new(),
         at: at(when),
@@ -334,6 +335,7 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
                 (true, true) => ((stop - ago) * 1e6) as u64,
                 (true, false) => 0,
             },
+            is_blocked: stopped && waits,
             largest_lag: lags[1].bytes,
             lags: lags.to_vec(),
             stale: None,

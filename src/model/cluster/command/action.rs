@@ -7,6 +7,7 @@ use crate::cluster::failover::lineage;
 use crate::cluster::failover::wal_counts::WalWork;
 use crate::cluster::network::links::Links;
 use crate::cluster::network::regions::Regions;
+use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::nodes::topology::Topology;
 use crate::cluster::primaries::shared_rows::{ConflictKind, ConflictPolicy, ReplicationPair};
 use crate::cluster::primaries::subscriptions::ResolvedSubscription;
@@ -115,6 +116,14 @@ pub enum Action {
     /// Two nodes write the same row, each before it has the other's write.
     Conflict(ConflictKind, ReplicationPair),
     Diff(ReplicationPair, Option<String>),
+    /// Runs a conflict or a repair, and then compares these tables between each of its sides and each further group.
+    ThenCompareOthers {
+        action: Box<Self>,
+        pairs: Vec<([GroupName; 2], ReplicationPair)>,
+        tables: Option<String>,
+        /// False if some writes can't arrive, so that waiting for them is pointless.
+        can_compare: bool,
+    },
     /// Gives both nodes the rows of one of them: `keep` is its index in the pair, 0 or 1.
     Resolve {
         pair: ReplicationPair,

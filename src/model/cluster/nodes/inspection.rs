@@ -36,6 +36,9 @@ pub struct Inspection {
     /// The first few edits of those files that aren't in force.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unapplied_edits: Vec<UnappliedEdit>,
+    /// Whether it has `primary_conninfo`, but would start as a primary.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_standby_signal: bool,
     /// The tables in which a `diff` has found differences, and that this server no longer has.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dropped_tables: Vec<String>,

@@ -8,6 +8,9 @@ use crate::NodeName;
 use crate::cluster::archive::{ArchiveMode, ONE_GROUP_ONLY};
 use crate::cluster::patroni::PatroniPlan;
 
+/// A primary has at most this many standbys.
+pub const MAX_STANDBYS: u32 = 16;
+
 /// The cluster that startup creates and `reset` returns to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {

@@ -1,4 +1,6 @@
-//! The row that the last conflict or comparison was about, with its value on each of the two sides.
+//! The row that the last conflict or comparison was about, with its value on each group that was compared.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -41,13 +43,8 @@ impl ConflictRow {
 
     /// The differing row with the highest key, which is the one that `conflict` has just written.
     fn of_difference(sides: &[GroupName; 2], result: &DiffResult, state: RowState, at: Stamp) -> Option<Self> {
-        let (key, values) = if let Some(row) = result.differences.last() {
-            let values = row.sides.clone().map(|side| Some(side?.value));
-            (row.id.to_string(), values)
-        } else {
-            let row = result.other_tables.first()?;
-            (result.row_label(row), row.sides.clone())
-        };
+        let shown = result.differences.len().saturating_sub(1);
+        let (key, values) = result.listed_rows().nth(shown)?;
         Some(Self {
             key,
             sides: sides.clone(),
@@ -63,7 +60,8 @@ impl ConflictRow {
         if outcome.stopped.contains(&true) {
             return Self::of_difference(sides, &outcome.copies, RowState::Stopped, at);
         }
-        if outcome.refused.is_some() {
+        let differs_elsewhere = outcome.copies.others.iter().any(|(_, other)| other.has_diverged());
+        if outcome.refused.is_some() || differs_elsewhere {
             return None;
         }
 
@@ -79,7 +77,53 @@ impl ConflictRow {
     }
 }
 
+impl DiffResult {
+    /// The key and the values of each differing row that it lists.
+    fn listed_rows(&self) -> impl Iterator<Item = (String, [Option<String>; 2])> {
+        let items = self.differences.iter().map(|row| {
+            let values = row.sides.clone().map(|side| Some(side?.value));
+            (row.id.to_string(), values)
+        });
+        items.chain(
+            self.other_tables
+                .iter()
+                .map(|row| (self.row_label(row), row.sides.clone())),
+        )
+    }
+
+    /// Whether every row that it doesn't list is the same on both sides.
+    fn lists_all_differences(&self) -> bool {
+        let is_whole = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
+        is_whole && self.listed_rows().count() as u64 == self.differing
+    }
+}
+
 impl Shared {
+    /// The row's value on each group that was compared with its sides; None where there is no such row.
+    pub fn values_of_conflict_row(&self, row: &ConflictRow) -> BTreeMap<GroupName, Option<String>> {
+        let mut values = BTreeMap::from_iter(row.sides.clone().into_iter().zip(row.values.clone()));
+        let Some((sides, last)) = self.copies.as_ref().filter(|(_, last)| !last.others.is_empty()) else {
+            return values;
+        };
+        if row.at != self.compared_at {
+            return values;
+        }
+
+        let others = last.others.iter().map(|(sides, result)| (sides, result));
+        let comparisons: Vec<_> = others.chain([(sides, last)]).collect();
+        // One pass may find the value that another needs.
+        for (sides, result) in comparisons.iter().chain(&comparisons) {
+            if let Some((_, found)) = result.listed_rows().find(|(key, _)| *key == row.key) {
+                values.extend((*sides).clone().into_iter().zip(found));
+            } else if result.lists_all_differences()
+                && let Some(common) = sides.iter().find_map(|side| values.get(side).cloned())
+            {
+                values.extend((*sides).clone().map(|side| (side, common.clone())));
+            }
+        }
+        values
+    }
+
     /// Keeps the row of a conflict between these groups. Any other comparison has no `outcome`, and removes the row.
     pub(crate) fn record_conflict_row(&mut self, sides: &[GroupName; 2], outcome: Option<&ConflictOutcome>) {
         self.conflict_row = outcome.and_then(|outcome| ConflictRow::of_conflict(sides, outcome, self.now));

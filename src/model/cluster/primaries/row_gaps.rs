@@ -1,15 +1,15 @@
 //! Rows that one primary has and another will never get.
 //!
-//! A [`RowGap`] begins when a group fails over, while its former primary runs, or when
-//! `verify` finds such rows. `verify` counts those of the lab's
-//! clients, and `diff` those of all published tables. The gap ends when `diff` or `resolve` finds all tables equal. A
-//! `verify` is enough if only the lab's clients had written before the failover.
+//! A [`RowGap`] begins when a group fails over, while its former primary runs, when `verify` finds such rows, or when a
+//! primary can't be compared after a conflict between two others. `verify` counts those of the lab's clients, and `diff`
+//! those of all published tables. The gap ends when `diff` or `resolve` finds all tables equal. A `verify` is enough if
+//! only the lab's clients had written before the failover.
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::topology::GroupName;
-use crate::cluster::primaries::shared_rows::DiffResult;
+use crate::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS};
 use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection};
 use crate::cluster::work::verdict::Verification;
 use crate::vocabulary::text::count_with_noun;
@@ -24,6 +24,9 @@ pub struct RowGap {
     /// The former primary that has run again, if that is the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_primary: Option<NodeName>,
+    /// Whether the only reason is a conflict or a repair, after which they couldn't be compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_after_conflict: bool,
     since: Stamp,
     /// How many of the other's rows each side is known to lack.
     pub missing: [u64; 2],
@@ -39,6 +42,7 @@ impl RowGap {
             sides: sides.map(Clone::clone),
             failed_over: None,
             former_primary: None,
+            is_after_conflict: false,
             since,
             missing: [0; 2],
             diff: None,
@@ -130,6 +134,36 @@ impl Shared {
                     ..RowGap::new([group, &other], self.now)
                 });
             }
+        }
+    }
+
+    /// Records the comparison with a further group that has followed a conflict or a repair. `tables` is None for the
+    /// lab's own.
+    pub(crate) fn record_further_comparison(
+        &mut self,
+        sides: [&GroupName; 2],
+        tables: Option<&str>,
+        diff: &DiffResult,
+    ) {
+        if tables == Some(ALL_TABLES) {
+            self.record_full_diff(sides, diff, None);
+        }
+        self.end_doubt_after_conflict(sides, tables, diff);
+
+        if !diff.is_conclusive() && !self.row_gaps.iter().any(|gap| gap.is_between(sides)) {
+            self.row_gaps.push(RowGap {
+                is_after_conflict: true,
+                needs_diff: true,
+                ..RowGap::new(sides, self.now)
+            });
+        }
+    }
+
+    /// A comparison of the lab's own table shows what a conflict has left. If that differs, it has a finding of its own.
+    pub(crate) fn end_doubt_after_conflict(&mut self, sides: [&GroupName; 2], tables: Option<&str>, diff: &DiffResult) {
+        if diff.is_conclusive() && tables.is_none_or(|tables| tables == ITEMS) {
+            self.row_gaps
+                .retain(|gap| !(gap.is_after_conflict && gap.diff.is_none() && gap.is_between(sides)));
         }
     }
 

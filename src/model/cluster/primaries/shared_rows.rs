@@ -138,6 +138,9 @@ pub struct DiffResult {
     /// Further sentences for the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// After a conflict or a repair: the comparison of each side with each further group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<([GroupName; 2], Self)>,
 }
 
 /// A row of any table that differs between the two sides.
@@ -166,6 +169,11 @@ impl DiffResult {
         self.drained == [true, true] && self.differing > 0
     }
 
+    /// Whether it shows that the copies have converged, or that they have diverged.
+    pub fn is_conclusive(&self) -> bool {
+        self.has_converged() || self.has_diverged()
+    }
+
     /// "converged", "diverged", or "unknown" while writes are in transit or rows still change.
     pub fn convergence_label(&self) -> &'static str {
         if self.has_converged() {
@@ -182,6 +190,19 @@ impl DiffResult {
         let mut sentences = vec![self.describe_rows(groups)];
         sentences.extend_from_slice(&self.notes);
         sentences.join(". ")
+    }
+
+    /// A sentence about the further groups, unless they have the same rows as both sides.
+    pub(crate) fn describe_others(&self) -> Option<String> {
+        let describe = |([side, other], result): &([GroupName; 2], Self)| {
+            if result.has_diverged() {
+                Some(format!("{other} differs from {side}"))
+            } else {
+                (!result.has_converged()).then(|| format!("{other} couldn't be compared with {side}"))
+            }
+        };
+        let text = joined(self.others.iter().filter_map(describe), ", and ");
+        (!text.is_empty()).then_some(text)
     }
 
     /// A row's key, with its table if several were compared.

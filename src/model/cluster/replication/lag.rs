@@ -1,6 +1,7 @@
 //! Lag as the screen shows it: against the current primary, and without the heartbeat. Conditions and reports use
 //! `status`, which compares each standby with its own upstream, as `pg_stat_replication` does.
 
+use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
 use crate::{Group, Lab, Lsn, Model, Node};
@@ -63,13 +64,22 @@ impl Group {
 }
 
 impl Model<'_> {
-    /// [`Self::lag_of`] every node that has an upstream and isn't a primary.
+    /// [`Self::lag_of`] every node that has an upstream, and of the cluster's standbys that have lost theirs.
     pub fn lags(self) -> Vec<StandbyStatus> {
+        let is_own_standby = |n: &Node| n.is_standby() && !n.is_restored && self.has_own_system_identifier(n);
         self.nodes
             .iter()
-            .filter(|n| n.upstream.is_some() && !n.is_primary())
+            .filter(|n| (n.upstream.is_some() && !n.is_primary()) || is_own_standby(n))
+            .filter(|n| !self.is_just_promoted(n))
             .map(|n| self.lag_behind_primary(n))
             .collect()
+    }
+
+    /// Whether the lab has made this node its primary since its last sample, which still shows a standby.
+    pub fn is_just_promoted(self, node: &Node) -> bool {
+        let is_unsampled =
+            |change: &PrimaryChange| change.new == node.name && node.sample_started_at() < Some(change.at);
+        node.is_standby() && node.is_responding() && self.last_promotion().is_some_and(is_unsampled)
     }
 
     /// How far a standby of a rival is behind the lab's primary is unknown, however well it keeps up with that rival.
@@ -103,14 +113,13 @@ impl Model<'_> {
         }
     }
 
-    /// The lag of each standby and subscriber that responds; None where it is unknown.
+    /// The lag of each standby, and of each subscriber that responds; None where it is unknown.
     fn lags_in_micros(self, standbys: &[StandbyStatus]) -> Vec<Option<u64>> {
-        let is_responding = |status: &&StandbyStatus| self.node(&status.name).is_some_and(Node::is_responding);
-        let standbys = standbys.iter().filter(is_responding);
-        let of_standbys = standbys.map(|status| match status.link {
-            LinkStatus::LastKnown { ms, .. } => Some(ms * 1_000),
-            LinkStatus::Connected(_) | LinkStatus::Disconnected | LinkStatus::Forked | LinkStatus::Unseen => {
-                u64::try_from(status.lag_us?).ok()
+        let of_standbys = standbys.iter().map(|status| {
+            let silent_ms = self.stale_sample_age_ms(self.node(&status.name)?);
+            match (silent_ms, &status.link) {
+                (Some(ms), _) | (None, &LinkStatus::LastKnown { ms, .. }) => Some(ms * 1_000),
+                (None, _) => u64::try_from(status.lag_us?).ok(),
             }
         });
 
@@ -149,11 +158,15 @@ impl Model<'_> {
         let mut status = self.standby_status(node);
         let is_connected = matches!(status.link, LinkStatus::Connected(_));
         let is_source = |up: &Node| self.primary.as_ref() == Some(&up.name) || up.accepts_writes();
-        let Some(upstream) = self.upstream_of(node).filter(|up| !is_source(up)) else {
+        let upstream = self.upstream_of(node);
+        if upstream.is_some_and(is_source) {
             return (status, is_connected);
-        };
+        }
 
-        let upstream_status = if is_connected && hops > 0 {
+        let upstream_status = if let Some(upstream) = upstream
+            && is_connected
+            && hops > 0
+        {
             let (upstream_status, streams) = self.status_against_primary(upstream, hops - 1);
             streams.then_some(upstream_status)
         } else {

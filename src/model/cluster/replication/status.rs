@@ -146,7 +146,7 @@ impl Model<'_> {
 
     /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other
     /// programs.
-    pub(super) fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
+    pub(crate) fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
         // Both of the last two rates must be high: a checkpoint or autovacuum writes some ten pages at once (68 kB were
         // measured), but not in every sample.
         let is_written = |node: &Node| node.wal_rates.iter().all(|rate| *rate > HEARTBEAT_BYTES);

@@ -77,6 +77,12 @@ pub struct BlockedCommit {
     pub query: String,
 }
 
+impl BlockedCommit {
+    pub fn is_from_lab_client(&self) -> bool {
+        self.client.starts_with("client ")
+    }
+}
+
 impl WaitingCommit {
     /// The number of the lab's client whose commit this is; None for anyone else's.
     pub(crate) fn writer_client(&self) -> Option<&str> {

@@ -26,7 +26,7 @@ use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::verdict::Verification;
 use crate::cluster::work::{durability_guarantee, readers};
 use crate::diagnosis::incident::IncidentLog;
-use crate::{LabStage, Model, ModelMut, Node, NodeName, OpId, Stamp, Writer};
+use crate::{LabStage, Lsn, Model, ModelMut, Node, NodeName, OpId, Stamp, Writer};
 
 /// A replication group: the nodes that share one WAL history, and their clients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -97,6 +97,9 @@ pub struct Group {
     /// The points of the charts.
     pub history: ChartHistory,
     pub commit_cost: CommitCost,
+    /// The primary's history and position when the clients were held up. Ask `Model::wal_end_without_heartbeat`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_at_hold_up: Option<(usize, Lsn)>,
     /// The lanes of the timeline.
     pub incidents: IncidentLog,
     /// The WAL archive.

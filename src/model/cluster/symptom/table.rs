@@ -607,6 +607,15 @@ symptoms! {
         inspect: r#"psql -c "SELECT pg_conf_load_time()" -c "SELECT sourcefile, sourceline, name FROM pg_file_settings WHERE NOT applied"; ls -l $PGDATA/*.conf"#,
         when: "a configuration file has changed since the last reload, or something overrides a line that was added while the server was running",
     }
+    NoStandbySignal = "no standby.signal" {
+        level: Warning,
+        questions: &[Replay],
+        grace_ms: CONFIRMED_MS,
+        summary: "{node} has primary_conninfo, but no standby.signal",
+        end: None,
+        inspect: r#"psql -c "SELECT pg_is_in_recovery(), current_setting('primary_conninfo') <> '' AS has_conninfo, (pg_stat_file('standby.signal', true)).size IS NOT NULL AS has_signal""#,
+        when: "a running standby's `standby.signal` has been removed, or a primary that was never promoted has `primary_conninfo`",
+    }
     SubscriptionLoop = "subscription loop" {
         level: Warning,
         questions: &[Rows],
@@ -651,7 +660,7 @@ symptoms! {
         summary: "the rows on {node} and {peer} may differ",
         end: None,
         inspect: COUNT_WRITES,
-        when: "one of [several primaries](#a-failover-among-several-primaries) has failed over, and their rows haven't been compared since",
+        when: "one of [several primaries](#a-failover-among-several-primaries) has failed over or had a conflict, and their rows haven't been compared since",
     }
     RowsMissing = "rows missing" {
         level: Warning,

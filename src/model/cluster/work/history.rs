@@ -51,6 +51,9 @@ pub struct ChartPoint {
     pub p99_us: Option<u64>,
     /// Age of the oldest write in progress, in microseconds.
     pub oldest_us: u64,
+    /// Whether commits were blocked, and not only slow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_blocked: bool,
     /// One for each standby, in the order of the nodes.
     pub lags: Vec<StandbyLag>,
     /// The amount of the [`LargestLag`](crate::cluster::replication::lag::LargestLag).
@@ -68,6 +71,7 @@ impl ChartPoint {
         self.p50_us = self.p50_us.max(other.p50_us);
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
+        self.is_blocked |= other.is_blocked;
         self.largest_lag = self.largest_lag.max(other.largest_lag);
         self.stale = [self.stale, other.stale].into_iter().flatten().reduce(f64::max);
 
@@ -146,6 +150,7 @@ mod tests {
             p50_us: None,
             p99_us: Some(lag),
             oldest_us: 0,
+            is_blocked: false,
             lags: vec![StandbyLag {
                 standby: "s1".parse().unwrap(),
                 bytes: Some(lag),

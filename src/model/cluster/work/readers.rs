@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::nodes::topology::RegionName;
 use crate::cluster::work::stale_share::{RecentReads, StaleShare};
+use crate::vocabulary::terms::CommitLevel;
 use crate::vocabulary::text::quote_input;
-use crate::{NodeName, Stamp};
+use crate::{ModelMut, NodeName, Stamp};
 
 /// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write
 /// that they lack.
@@ -318,6 +319,35 @@ pub struct Readers {
     /// The last seconds of all servers together, and of each one that is read from.
     pub latest: RecentReads,
     pub latest_by_node: BTreeMap<NodeName, RecentReads>,
+    #[serde(default)]
+    setup: WriteSetup,
+}
+
+/// What decides whether a read of a healthy standby can be stale.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct WriteSetup {
+    rule: Option<String>,
+    level: Option<CommitLevel>,
+    is_paused: bool,
+}
+
+/// Records the readers' report.
+pub(crate) fn on_pulse(model: &mut ModelMut, pulse: ReadPulse) {
+    let now = model.shared.now;
+    let setup = WriteSetup {
+        rule: model.write_target_rule_text().map(str::to_owned),
+        level: Some(model.writer.plan.level),
+        is_paused: model.writer.plan.paused,
+    };
+
+    let readers = &mut model.readers;
+    if readers.setup != setup {
+        readers.setup = setup;
+        for recent in readers.latest_by_node.values_mut().chain([&mut readers.latest]) {
+            recent.record_change(now);
+        }
+    }
+    readers.record_read_metrics(now, pulse);
 }
 
 impl Readers {
@@ -358,8 +388,13 @@ impl Readers {
             self.recent.pop_front();
         }
 
-        self.latest.record(now, all.evaluated_read_count(), all.stale);
         self.record_latest_by_node(now, &pulse);
+        // The server that had the stale reads may no longer be read from.
+        let has_stale_reads = |recent: &RecentReads| recent.share() > Some(StaleShare::None);
+        if has_stale_reads(&self.latest) && !self.latest_by_node.values().any(has_stale_reads) {
+            self.latest = RecentReads::default();
+        }
+        self.latest.record(now, all.evaluated_read_count(), all.stale);
         self.pulse = pulse;
     }
 

@@ -16,6 +16,8 @@ const SILENCE_MS: u64 = 3_000;
 const MARGIN_PERCENT: u64 = 6;
 /// A healthy standby has a stale read now and then. After such a read, it takes this long until none is stale.
 const SPORADIC_MS: u64 = 60_000;
+/// A report that arrives within this time after a change of the setup may have reads from before it.
+const OVERLAP_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum StaleShare {
@@ -53,12 +55,26 @@ pub struct RecentReads {
     share: Option<StaleShare>,
     /// When a read was last stale, unless the share has been notable since it was last `None`.
     sporadic_at: Option<Stamp>,
+    /// When something last changed that may have cured the stale reads.
+    #[serde(default)]
+    changed_at: Option<Stamp>,
 }
 
 impl RecentReads {
     /// None while no read is answered.
     pub fn share(&self) -> Option<StaleShare> {
         self.share
+    }
+
+    /// Call this when the setup has changed. The reads until now then only count for [`WINDOW_MS`].
+    pub(super) fn record_change(&mut self, now: Stamp) {
+        self.changed_at = Some(now);
+        self.sporadic_at = None;
+    }
+
+    fn may_predate_change(&self, at: Stamp) -> bool {
+        self.changed_at
+            .is_some_and(|changed_at| at < changed_at.plus_ms(OVERLAP_MS))
     }
 
     /// Adds the readers' report that has arrived at `now`.
@@ -77,7 +93,7 @@ impl RecentReads {
         self.drop_old_reports(now);
 
         let is_sporadic = self.share == Some(StaleShare::None) || self.sporadic_at.is_some();
-        if stale > 0 && is_sporadic {
+        if stale > 0 && is_sporadic && !self.may_predate_change(now) {
             self.sporadic_at = Some(now);
         }
         let share = self.current_share(now);
@@ -96,7 +112,12 @@ impl RecentReads {
     fn drop_old_reports(&mut self, now: Stamp) {
         while let Some(&(at, reads, _)) = self.reports.front() {
             let has_enough_without = self.totals().0 - reads >= MIN_READS;
-            let limit_ms = if has_enough_without { WINDOW_MS } else { MAX_WINDOW_MS };
+            let is_outdated = self.may_predate_change(at) && self.reports.len() > 1;
+            let limit_ms = if has_enough_without || is_outdated {
+                WINDOW_MS
+            } else {
+                MAX_WINDOW_MS
+            };
             if now.ms_since(at) <= limit_ms {
                 return;
             }

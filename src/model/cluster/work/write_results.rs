@@ -57,19 +57,6 @@ pub(crate) fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) ->
     } else {
         0.0
     };
-    let standbys = model.view().lags();
-    let largest_lag = model.view().largest_lag(&standbys).amount();
-    model.group.history.push(ChartPoint {
-        at: model.shared.now,
-        commits_per_s,
-        p50_us: pulse.p50_us,
-        p99_us: pulse.p99_us,
-        oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
-        lags: standbys.into_iter().map(StandbyLag::from).collect(),
-        largest_lag,
-        stale: model.group.readers.current_stale_percent(),
-    });
-
     if let Some(progress) = pulse.burst {
         burst::record_progress(model, progress);
     }
@@ -77,6 +64,23 @@ pub(crate) fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) ->
     let previous_at = model.writer.pulse_at;
     model.writer.pulse_at = model.shared.now;
     model.writer.pulse = pulse;
+
+    let standbys = model.view().lags();
+    let largest_lag = model.view().largest_lag(&standbys).amount();
+    let pulse = &model.writer.pulse;
+    let point = ChartPoint {
+        at: model.shared.now,
+        commits_per_s,
+        p50_us: pulse.p50_us,
+        p99_us: pulse.p99_us,
+        oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
+        is_blocked: model.view().has_blocked_commits(),
+        lags: standbys.into_iter().map(StandbyLag::from).collect(),
+        largest_lag,
+        stale: model.group.readers.current_stale_percent(),
+    };
+    model.group.history.push(point);
+
     super::commit_cost::record_sample(model, previous_at);
     Vec::new()
 }

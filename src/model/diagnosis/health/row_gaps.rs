@@ -67,6 +67,11 @@ impl<'a> Model<'a> {
                      rows that its standby never got."
                 ),
             ),
+            (None, None) if gap.is_after_conflict => explained(
+                CauseName::ConflictNotCompared,
+                "One of them wasn't part of a conflict or a repair, and couldn't be compared afterwards. It may have got \
+                 the conflicting writes in another order, and a repair isn't replicated.",
+            ),
             (None, None) => explained(
                 CauseName::RowsNotSent,
                 "A publisher doesn't send a transaction that was skipped, or that is older than the subscription's slot.",

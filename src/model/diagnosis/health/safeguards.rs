@@ -20,6 +20,11 @@ impl<'a> Model<'a> {
         add(Symptom::ConfigError, Subject::Node, config_errors(node));
         add(Symptom::NotInForce, Subject::Node, unapplied_edits(node));
         add(Symptom::RuleIgnored, Subject::Node, self.rule_on_standby(node));
+        add(
+            Symptom::NoStandbySignal,
+            Subject::Node,
+            self.missing_standby_signal(node),
+        );
 
         let is_primary = self.primary.as_ref() == Some(&node.name) && node.accepts_writes();
         if !is_primary || self.standbys_of(&node.name).next().is_none() || self.primary_may_change() {
@@ -62,6 +67,29 @@ impl<'a> Model<'a> {
         }
         let evidence = settings.iter().map(|setting| format!("still in force: {setting}"));
         Some(explained(CauseName::PendingRestart, text).with_evidence(evidence))
+    }
+
+    /// A second primary has a finding of its own.
+    fn missing_standby_signal(self, node: &Node) -> Option<Diagnosis> {
+        let is_rival = self.rival_primaries().any(|rival| rival.name == node.name);
+        if !node.inspections()?.last.lacks_standby_signal || is_rival {
+            return None;
+        }
+
+        if node.is_standby() {
+            let text =
+                "It is still a standby, but its next start would make it a second primary, and a promotion would fail.";
+            return Some(Diagnosis {
+                fix: vec![ShellLine::new(&node.name, "touch $PGDATA/standby.signal")],
+                ..explained(CauseName::StandbySignalRemoved, text)
+            });
+        }
+
+        // The inspection may be from just before a promotion.
+        let text = "A server only uses primary_conninfo if it starts with standby.signal, so this one is a primary and \
+                    replicates nothing. A standby also needs its data from pg_basebackup, and not from its own initdb. If it \
+                    is meant to be a primary, remove the setting.";
+        (node.sample.as_ref()?.timeline == 1).then(|| explained(CauseName::ConninfoIgnored, text))
     }
 
     fn missing_rule(self, primary: &Node) -> Option<Diagnosis> {

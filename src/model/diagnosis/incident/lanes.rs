@@ -85,6 +85,8 @@ pub enum LaneState {
     Down,
     Acknowledged,
     Paused,
+    /// No write has been acknowledged for seconds, although none has failed or is blocked, as while replab is suspended.
+    Idle,
     Blocked,
     Failing,
     /// Acknowledged, and missing on the primary.
@@ -134,6 +136,7 @@ impl LaneState {
                 | Self::Restored
                 | Self::Acknowledged
                 | Self::Paused
+                | Self::Idle
                 | Self::Renewed
                 | Self::Quorum
                 | Self::FreshReads

@@ -5,7 +5,7 @@ use replab_model::cluster::command::{
 };
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Playback;
-use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
+use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 use replab_model::{Lab, LabStage, Model, NodeName};
@@ -69,30 +69,39 @@ pub(crate) fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
     Ok(action.command_for(node.name.clone()))
 }
 
-pub(crate) fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_cut(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    let name = node.name.clone();
-    let Some(upstream) = topology::upstream(node).cloned() else {
-        if let Some(status) = model.incoming_subscriptions().next() {
-            let other = &status.publisher;
-            return Err(format!(
-                "{name} has no upstream: `:cut {name} {other}` cuts it off from another primary"
-            ));
-        }
+    let name = LinkEnd::from(node.name.clone());
+    let (others, link) = if let Some(upstream) = topology::upstream(node) {
+        let upstream = LinkEnd::from(upstream.clone());
+        (vec![upstream.clone()], LinkSelector::Between(upstream, name.clone()))
+    } else {
+        let others = primaries_linked_with(model, &node.name);
+        (others.clone(), LinkSelector::Across(vec![name.clone()], others))
+    };
+    if others.is_empty() {
         return Err(format!(
             "{name} has no upstream: select a standby, then press x to cut its upstream link"
         ));
-    };
+    }
 
-    let [upstream, standby] = [upstream, name].map(Into::into);
-    let is_cut = model.shared.links.is_cut(&upstream, &standby);
-    let link = LinkSelector::Between(upstream, standby);
-    let command = if is_cut {
+    let command = if others.iter().all(|other| model.shared.links.is_cut(other, &name)) {
         LinkCommand::Heal(link)
     } else {
         LinkCommand::Inject(LinkFaultKind::Cut, link)
     };
     Ok(command.into())
+}
+
+/// The primaries of other groups that this node publishes to or subscribes to.
+fn primaries_linked_with(model: Model, node: &NodeName) -> Vec<LinkEnd> {
+    let linked = model.linked_nodes().into_iter();
+    let others = linked.filter(|other| model.node(other).is_none() && model.group_name.is_some());
+    if model.primary.as_ref() == Some(node) {
+        others.cloned().map(LinkEnd::from).collect()
+    } else {
+        Vec::new()
+    }
 }
 
 pub(crate) fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Model;
 use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
+use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::vocabulary::time_axis::TimeAxis;
 
@@ -23,9 +23,10 @@ pub(super) fn render(buf: &mut Buffer, line: Rect, axis: TimeAxis, model: Model,
 
     // The columns from here on are taken.
     let mut limit = usize::from(line.width);
-    let mut marks = recent
-        .filter_map(|entry| Some((axis.column(entry.at)?, action_of(entry)?)))
-        .peekable();
+    let mut marks = Vec::from_iter(recent.filter_map(|entry| Some((axis.column(entry.at)?, action_of(entry)?))));
+    // A command for a region has an entry for each of its servers.
+    marks.dedup();
+    let mut marks = marks.into_iter().peekable();
     while let Some((column, command)) = marks.next() {
         if column >= limit {
             continue;
@@ -54,9 +55,7 @@ pub(super) fn render(buf: &mut Buffer, line: Rect, axis: TimeAxis, model: Model,
 
 /// The command that an entry starts, unless it only looks at the cluster, or the lab gave it itself.
 fn action_of(entry: &JournalEntry) -> Option<&Command> {
-    let EntryKind::Command(command) = &entry.kind else {
-        return None;
-    };
+    let command = entry.given_command()?;
     (entry.actor != Actor::Lab && !command.facts().read_only).then(|| command.split_group().1)
 }
 

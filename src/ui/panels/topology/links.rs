@@ -23,6 +23,7 @@ impl NodeTree<'_> {
             (LinkStatus::Connected(_), _) => StreamState::Live {
                 is_busy: !standby.idle && model.writer.pulse.commits > 0,
             },
+            (LinkStatus::Unseen, None) => StreamState::Live { is_busy: false },
             (LinkStatus::LastKnown { .. }, _) => StreamState::Silent,
             _ => StreamState::Gone,
         }
@@ -55,8 +56,8 @@ impl NodeTree<'_> {
 }
 
 /// The state of a replication link.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum StreamState {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamState {
     /// Connected. It is busy while more than the heartbeat is written.
     Live {
         is_busy: bool,

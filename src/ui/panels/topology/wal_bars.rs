@@ -8,21 +8,21 @@
 //!                 ████████████████████████████░░░░░░░░░░░░░░░░ ◀━━ sync ━━┛
 //! ```
 //!
-//! With several groups, a primary has one bar for each of them instead (`origins`). `layout` divides the area, and each
-//! of the other modules draws one part of a row.
+//! With several groups, a primary has one bar for each of them instead (`origins`). `server_marks` decides what a row
+//! says, `layout` divides the area, and each of the other modules draws one part of a row.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::cluster::replication::wal_extent::WalExtent;
 use replab_model::lessons::script::{HighlightTarget, Script};
 use replab_model::{Lab, Lsn, Model, Node, NodeName, Stamp};
 
 use self::bar::WalScale;
 use self::layout::{Columns, RowAreas};
 use self::origins::Origins;
+use self::server_marks::ServerMarks;
 use crate::panels::topology::tree::NodeTree;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -36,6 +36,7 @@ mod layout;
 mod marked_write;
 mod origins;
 mod server;
+pub(super) mod server_marks;
 mod streams;
 
 pub(crate) use layout::{least_height, needed_height};
@@ -46,9 +47,7 @@ struct Row<'a> {
     /// Its index in its group's tree.
     branch: usize,
     status: Option<&'a StandbyStatus>,
-    extent: Option<WalExtent>,
-    /// Whether blocked commits are waiting for it.
-    is_awaited: bool,
+    marks: ServerMarks,
     /// Whether it is its group's primary in a lab of several groups.
     has_origins: bool,
     /// Whether a lesson's text points at it.
@@ -67,7 +66,7 @@ impl Row<'_> {
         let is_listed = self
             .status
             .is_some_and(|status| matches!(status.link, LinkStatus::LastKnown { .. }));
-        let has_diverged = self.extent.is_some_and(|extent| extent.bytes_beyond_fork() > 0);
+        let has_diverged = self.marks.bytes_beyond_fork() > 0;
         let is_standby = self.status.is_some() && !self.node.is_restored && !has_diverged;
         model.primary.as_ref() == Some(&self.node.name) || (is_standby && (self.node.is_responding() || is_listed))
     }
@@ -87,7 +86,7 @@ impl Common {
         let fork = fork_to_mark(model, rows);
         let extents = rows
             .iter()
-            .filter_map(|row| Some((row.extent?, row.is_following(model))));
+            .filter_map(|row| Some((row.marks.extent?, row.is_following(model))));
         Self {
             scale: WalScale::of_wal(model, extents),
             fork,
@@ -114,7 +113,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let Some(first) = slots.first() else { return };
 
     let conflict = conflict::row_to_show(lab);
-    let conflict_width = conflict.as_ref().map_or(0, |row| conflict::width(row, area.width));
+    let conflict_width = conflict.as_ref().map_or(0, |row| conflict::width(lab, row, area.width));
     let columns = Columns::new(lab, area.width, conflict_width);
     let origins = Origins::of(lab);
 
@@ -165,15 +164,11 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
 fn row<'a>(tree: &'a NodeTree, branch: usize, areas: RowAreas) -> Row<'a> {
     let model = tree.model;
     let node = tree.node(branch);
-    let status = tree.standby_status(branch);
-    let is_required =
-        model.has_blocked_commits() && model.required_standbys().includes_standby(node.application_name());
     Row {
         node,
         branch,
-        status,
-        extent: model.wal_extent(node, status),
-        is_awaited: is_required && !node.is_primary_now(),
+        status: tree.standby_status(branch),
+        marks: ServerMarks::of(tree, branch),
         has_origins: model.group_name.is_some() && model.primary.as_ref() == Some(&node.name),
         is_highlighted: is_highlighted(node, model),
         areas,
@@ -194,13 +189,13 @@ fn is_plain_standby(tree: &NodeTree, branch: usize) -> bool {
 
 fn fork_to_mark(model: Model, rows: &[Row]) -> Option<Lsn> {
     let fork = model.timelines.get(model.primary_node()?.history?)?.fork?;
-    let is_left_behind = |row: &Row| row.extent.is_some_and(|extent| extent.fork == Some(fork));
+    let is_left_behind = |row: &Row| row.marks.extent.is_some_and(|extent| extent.fork == Some(fork));
     rows.iter().any(is_left_behind).then_some(fork)
 }
 
 fn primary_end(model: Model, rows: &[Row]) -> Option<Lsn> {
     let primary = rows.iter().find(|row| Some(&row.node.name) == model.primary.as_ref())?;
-    Some(primary.extent?.end)
+    Some(primary.marks.extent?.end)
 }
 
 /// None if all servers are shown.

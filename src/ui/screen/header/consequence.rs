@@ -11,7 +11,7 @@ use replab_model::diagnosis::situation::{Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::vocabulary::text::joined;
-use replab_model::{Fault, Model, Node, NodeName};
+use replab_model::{Model, NodeName};
 
 use super::headline::describe_trouble;
 use super::{answer, lost_writes, measured_effect};
@@ -33,7 +33,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
         return sentences_in_lesson(situation, script, model);
     }
 
-    let is_serving = matches!(situation, Situation::Ok | Situation::Fault(_));
+    let is_serving = matches!(situation, Situation::Ok | Situation::Settling(_) | Situation::Fault(_));
     if is_serving
         && let Some(row) = model.shared.current_conflict_row()
         && is_about_conflict(situation)
@@ -53,20 +53,39 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
             "{ahead} may have writes that it has lost. `why` shows the repairs."
         )),
         Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
-        Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
-        Situation::FailedOver(failover, _) => describe_unlogged_tables(model)
-            .or_else(|| lost_writes::describe_earlier_loss(failover))
-            .or_else(|| describe_other_troubles(model))
-            .or_else(|| describe_commit_wait(model)),
-        Situation::ClientsMoved(_) => describe_other_troubles(model).or_else(|| describe_unsent_writes(model)),
-        Situation::StaleReads(_) => return describe_stale_servers(model),
+        Situation::LostWrites(failover, loss) => {
+            let mut troubles = model.other_troubles();
+            troubles.retain(|trouble| !trouble.is_warning());
+            return with_troubles(lost_writes::sentences(model, failover.as_ref(), *loss), &troubles);
+        }
+        Situation::FailedOver(failover, _) => {
+            let troubles = model.other_troubles();
+            let news = describe_unlogged_tables(model).or_else(|| lost_writes::describe_earlier_loss(failover));
+            if news.is_some() || !troubles.is_empty() {
+                return with_troubles(Vec::from_iter(news), &troubles);
+            }
+            describe_commit_wait(model)
+        }
+        Situation::ClientsMoved(_) => {
+            let mut troubles = model.other_troubles();
+            let own_region = model
+                .primary
+                .as_ref()
+                .and_then(|primary| model.shared.regions.region(primary));
+            troubles.retain(|trouble| !matches!(trouble, Trouble::RegionDown(region) if Some(region) == own_region));
+            if !troubles.is_empty() {
+                return with_troubles(Vec::new(), &troubles);
+            }
+            describe_unsent_writes(model)
+        }
+        Situation::StaleReads(_) => return with_troubles(vec![describe_stale_servers(model)], &model.troubles()),
         Situation::Fault(troubles) if matches!(troubles[..], [Trouble::Finding(_), ..]) => {
             explain_finding(situation, model).or(Some("`why` has the evidence, and the next step.".to_owned()))
         }
         Situation::Fault(_) => explain_finding(situation, model)
             .or_else(|| describe_timeout(model))
             .or_else(|| describe_commit_wait(model)),
-        Situation::Ok => describe_commit_wait(model),
+        Situation::Ok | Situation::Settling(_) => describe_commit_wait(model),
     };
     Vec::from_iter(sentence)
 }
@@ -172,8 +191,7 @@ fn describe_unsent_writes(model: Model) -> Option<String> {
     ))
 }
 
-/// The servers whose reads are stale, and what is wrong in the lab; the longest form first.
-fn describe_stale_servers(model: Model) -> Vec<String> {
+fn describe_stale_servers(model: Model) -> String {
     let readers = &model.readers;
     let is_stale = |name: &&NodeName| readers.stale_share_of(name).is_some_and(StaleShare::is_notable);
     let servers = joined(readers.targets.nodes.iter().filter(is_stale), " and ");
@@ -183,13 +201,18 @@ fn describe_stale_servers(model: Model) -> Vec<String> {
         format!("Reads from {servers}")
     };
 
-    let sentence = format!("{reads} miss writes that were already acknowledged.");
-    let troubles = model.troubles();
+    format!("{reads} miss writes that were already acknowledged.")
+}
+
+/// Adds what else is wrong to each form of a sentence. If there is no room for both, that comes first.
+fn with_troubles(forms: Vec<String>, troubles: &[Trouble]) -> Vec<String> {
     if troubles.is_empty() {
-        return vec![sentence];
+        return forms;
     }
     let troubles = format!("▲ {}", joined(troubles.iter().map(describe_trouble), "; "));
-    vec![format!("{sentence} {troubles}"), troubles]
+    let mut forms: Vec<String> = forms.iter().map(|form| format!("{form} {troubles}")).collect();
+    forms.push(troubles);
+    forms
 }
 
 /// What will end the time without a primary.
@@ -233,17 +256,6 @@ fn describe_unlogged_tables(model: Model) -> Option<String> {
         .filter(|handover| handover.new == model.primary)?;
     let tables = &handover.unlogged_tables;
     (!tables.is_empty()).then(|| format!("▲ These unlogged tables are empty now: {}", tables.join(", ")))
-}
-
-/// What else is wrong, besides the failure of a primary that the state line is about.
-fn describe_other_troubles(model: Model) -> Option<String> {
-    let is_former_primary = |name: &NodeName| model.node(name).is_some_and(Node::is_primary);
-    let mut troubles = model.troubles();
-    troubles.retain(|trouble| match trouble {
-        Trouble::Fault(Fault::Down(name) | Fault::Frozen(name)) => !is_former_primary(name),
-        _ => true,
-    });
-    (!troubles.is_empty()).then(|| format!("▲ {}", joined(troubles.iter().map(describe_trouble), "; ")))
 }
 
 /// The journal's explanation of a finding that is still there, without what the state line says.

@@ -7,7 +7,7 @@ use replab_model::cluster::replication::sync_rule::CandidateState;
 use replab_model::cluster::symptom::Level;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Failover, Loss, Severity, Situation, Trouble};
+use replab_model::diagnosis::situation::{Failover, Loss, Outcome, Severity, Situation, Trouble, Unsettled};
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
 use replab_model::{Fault, Model, Node, NodeName};
 
@@ -91,9 +91,6 @@ impl Headline {
                 let [long, short] = describe_whole_loss(*loss, transactions).unwrap_or_default();
                 Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
             }
-            Situation::FailedOver(failover, loss) if situation.severity() == Severity::Fine => {
-                failed_over("✔", failover, *loss)
-            }
             Situation::FailedOver(failover, loss) => failed_over("◆", failover, *loss),
             Situation::ClientsMoved(host) => {
                 let down = describe_missing_primary(model, model.primary.as_ref());
@@ -105,6 +102,10 @@ impl Headline {
                 Self::new("▲ STALE READS:", [text.to_owned()], capitalize(text))
             }
             Situation::Fault(troubles) => fault(troubles),
+            Situation::Settling(what) => {
+                let text = describe_unsettled(what);
+                Self::new("◌ SETTLING:", [text.clone()], text)
+            }
             Situation::Ok => Self::new("✔ OK", describe_healthy(model), writes::describe_rate(model)),
         }
     }
@@ -140,6 +141,12 @@ fn describe_missing_primary(model: Model, name: Option<&NodeName>) -> String {
     let Some(node) = name.and_then(|name| model.node(name)) else {
         return "no server accepts writes".to_owned();
     };
+
+    if let Some(region) = model.shared.regions.region(&node.name)
+        && model.troubles().contains(&Trouble::RegionDown(region.clone()))
+    {
+        return format!("region {region} is down");
+    }
 
     let state = if node.is_frozen() {
         "is frozen"
@@ -250,14 +257,10 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
 /// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_whole_loss`].
 fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, forms: &[String; 2]) -> [String; 2] {
     match loss {
-        Loss::Counted(0)
-            if transactions.is_some_and(|count| count.transactions == 0 && !count.may_have_uncounted_rows()) =>
-        {
-            [
-                "nothing was lost this time".to_owned(),
-                "none lost this time".to_owned(),
-            ]
-        }
+        Loss::Counted(0) if Outcome::of(loss, transactions) == Outcome::Lossless => [
+            "nothing was lost this time".to_owned(),
+            "none lost this time".to_owned(),
+        ],
         Loss::CountedWithEarlier(_) => forms.clone(),
         Loss::Counted(_) | Loss::Estimated(_) => forms.each_ref().map(|text| format!("{text} this time")),
     }
@@ -267,7 +270,7 @@ fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, 
 /// nothing was lost once those have been counted.
 fn describe_whole_loss(loss: Loss, transactions: Option<&TransactionCount>) -> Option<[String; 2]> {
     let Some(count) = transactions.filter(|count| count.may_have_transactions()) else {
-        return describe_loss(loss, transactions.is_some_and(|count| !count.may_have_uncounted_rows()));
+        return describe_loss(loss, Outcome::of(loss, transactions) == Outcome::Lossless);
     };
     if count.transactions == 0 {
         let unknown = "other commits are unknown";
@@ -370,9 +373,23 @@ pub(super) fn describe_trouble(trouble: &Trouble) -> String {
         ),
         Trouble::Fault(Fault::Link(fault)) => format!("link {fault}"),
         Trouble::Fault(fault) => fault.describe(),
+        Trouble::RegionDown(region) => format!("region {region} is down"),
         Trouble::LeaseNotRenewed(holder) => format!("{holder}'s lease isn't being renewed"),
         Trouble::NoLeader => "no leader".to_owned(),
         Trouble::Finding(badge) => badge.summary.clone(),
+    }
+}
+
+fn describe_unsettled(what: &Unsettled) -> String {
+    match what {
+        Unsettled::Starting(node) => format!("{node} is starting"),
+        Unsettled::NotResponding(node) => format!("{node} isn't responding"),
+        Unsettled::NotStreaming(node) => format!("{node} isn't streaming"),
+        Unsettled::NotReceiving { subscriber, publisher } => {
+            format!("{subscriber}'s subscription to {publisher} isn't ready")
+        }
+        Unsettled::RowsDiffer => "the primaries' rows differ".to_owned(),
+        Unsettled::ClientsHeldUp => "the clients aren't writing".to_owned(),
     }
 }
 

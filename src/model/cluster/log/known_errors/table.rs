@@ -670,6 +670,17 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
+        name: CauseName::HbaMethod,
+        patterns: &["Peer authentication failed", "Ident authentication failed", "LDAP authentication failed",
+            "PAM authentication failed", "RADIUS authentication failed", "unsupported authentication method"],
+        explanation: "The first line that matches in {node}'s pg_hba.conf has a method that a password can't pass, and \
+            later lines are ignored. The fix disables every line with such a method, except those for postgres, so if one \
+            is meant for other clients, narrow it instead.",
+        remedy: Remedy::ChangeHba,
+        commands: &[(Own, "sed -E -i.bak -e '/[[:space:]]postgres[[:space:]]+peer/b' -e '/[[:space:]](peer|ident|ldap|pam|radius|gss|oauth)/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        ..SERVING
+    },
+    KnownError {
         name: CauseName::DataDirectoryEmptied,
         patterns: &[r#"could not open file "global/pg_filenode.map": No such file or directory"#],
         explanation: "A file that every login needs is missing, as it is when a data directory is emptied while its server \

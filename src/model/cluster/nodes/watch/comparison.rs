@@ -96,7 +96,7 @@ pub struct Comparison<'a> {
 type Identity<'a> = (Values<'a>, usize);
 
 impl<'a> Comparison<'a> {
-    /// Compares the results of the lab's nodes, outdated ones too.
+    /// Compares the live results of the lab's nodes. An outdated one is listed, but differs from none.
     pub fn of(lab: &'a Lab, watch: &'a Watch) -> Self {
         let mut servers = Vec::new();
         for group in &lab.groups {
@@ -149,7 +149,7 @@ impl<'a> Comparison<'a> {
                 .zip(&split)
                 .map(|(server, results)| cell_of(server, results, identity))
                 .collect();
-            mark_differences(&mut cells, primary);
+            mark_differences(&mut cells, &servers, primary);
             ComparedRow {
                 key: if matching == Matching::Key { identity.0 } else { &[] },
                 cells,
@@ -238,13 +238,19 @@ fn cell_of<'a>(server: &Server, results: &[Vec<(Identity<'a>, Values<'a>)>], ide
     }
 }
 
-fn mark_differences(cells: &mut [Cell], primary: Option<usize>) {
-    let all: Vec<Presence> = cells.iter().map(|cell| cell.presence).collect();
+fn mark_differences<'a>(cells: &mut [Cell<'a>], servers: &[Server], primary: Option<usize>) {
+    let current = |(cell, server): (&Cell<'a>, &Server)| {
+        if server.is_live() {
+            cell.presence
+        } else {
+            Presence::Unknown
+        }
+    };
+    let all: Vec<Presence> = cells.iter().zip(servers).map(current).collect();
     let reference = primary
         .map(|at| all[at])
         .filter(|presence| matches!(presence, Presence::Present(_)));
-    for cell in cells {
-        let own = cell.presence;
+    for (cell, &own) in cells.iter_mut().zip(&all) {
         cell.differs = own != Presence::Unknown
             && match reference {
                 Some(reference) => own != reference,

@@ -5,8 +5,9 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use ratatui::widgets::{Block, BorderType, Widget};
+use replab_model::Model;
 use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::{Model, Node};
+use replab_model::diagnosis::clients::ClientsState;
 
 use super::layout::BOXED;
 use super::{Row, draw_moving_dots, fitting_link_label};
@@ -44,8 +45,6 @@ impl Clients {
     fn writers(model: Model, theme: &Theme) -> Self {
         let plan = &model.writer.plan;
         let guests = model.writer.guests.map_or(0, |guests| guests.clients);
-        let target = model.write_target_node();
-        let is_paused = (plan.paused || plan.clients == 0) && guests == 0;
         let has_extra_session =
             model.shared.marked_write.is_some() && model.blocked_commits().len() > (plan.clients + guests) as usize;
         let writing = Self {
@@ -60,16 +59,12 @@ impl Clients {
             filled: theme.badge_good,
         };
 
-        if model.has_blocked_commits() {
-            writing.stopped("waiting", '━', "┫", [theme.bad, theme.badge_bad])
-        } else if is_paused || plan.held {
-            writing.stopped("paused", '┄', "▷", [theme.dim, theme.badge])
-        } else if model.are_writes_failing() || target.is_none_or(Node::is_down) {
-            writing.stopped("refused", '╍', "✖", [theme.bad, theme.bad.bold()])
-        } else if target.is_some_and(Node::is_frozen) {
-            writing.stopped("waiting", '━', "┫", [theme.bad, theme.badge_bad])
-        } else {
-            writing
+        match model.clients_state() {
+            ClientsState::Writing => writing,
+            ClientsState::Waiting => writing.stopped("waiting", '━', "┫", [theme.bad, theme.badge_bad]),
+            ClientsState::Refused => writing.stopped("refused", '╍', "✖", [theme.bad, theme.bad.bold()]),
+            ClientsState::Paused => writing.stopped("paused", '┄', "▷", [theme.dim, theme.badge]),
+            ClientsState::Idle => writing.stopped("idle", '┄', "▷", [theme.dim, theme.badge]),
         }
     }
 

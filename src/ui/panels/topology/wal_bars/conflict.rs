@@ -28,8 +28,9 @@ pub(super) fn row_to_show(lab: &Lab) -> Option<ConflictRow> {
 }
 
 /// The columns that it takes in a drawing of this width.
-pub(super) fn width(conflict: &ConflictRow, whole: u16) -> u16 {
-    let values = conflict.values.iter().flatten().map(|value| prose::width(value));
+pub(super) fn width(lab: &Lab, conflict: &ConflictRow, whole: u16) -> u16 {
+    let values = lab.shared.values_of_conflict_row(conflict).into_values();
+    let values = values.flatten().map(|value| prose::width(&value));
     let widest = values.fold("row 10 at 00:00".len(), usize::max);
     (widest.min(usize::from(whole / 4)) as u16) + INDENT
 }
@@ -46,15 +47,12 @@ pub(super) fn draw_heading(buf: &mut Buffer, area: Rect, conflict: &ConflictRow,
     draw_text_at(buf, area, area.x + INDENT, area.y, &text, theme.dim);
 }
 
-/// Only the primaries of the two groups were read.
+/// Only primaries are read.
 pub(super) fn draw_value(buf: &mut Buffer, row: &Row, model: Model, conflict: &ConflictRow, theme: &Theme) {
-    let side = conflict
-        .sides
-        .iter()
-        .position(|side| Some(side) == model.group_name.as_ref());
-    let (mark, text, style) = match side {
-        Some(side) if row.has_origins => {
-            let value = conflict.values[side].as_deref().unwrap_or(NO_ROW);
+    let values = model.shared.values_of_conflict_row(conflict);
+    let (mark, text, style) = match model.group_name.as_ref().and_then(|group| values.get(group)) {
+        Some(value) if row.has_origins => {
+            let value = value.as_deref().unwrap_or(NO_ROW);
             if conflict.differs() {
                 (marks::DIFFERS, value, theme.warn.bold())
             } else {

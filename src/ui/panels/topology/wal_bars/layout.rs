@@ -152,10 +152,13 @@ impl Columns {
 
         let names = lab.groups.iter().flat_map(Group::node_names);
         let longest_name = names.map(|name| name.as_str().len()).max().unwrap_or(0);
+        // The region follows a state such as "frozen", and is left out after a longer one.
+        let regions = lab.shared.regions.region_names();
+        let region_width = regions.iter().map(|name| name.as_str().len()).max().unwrap_or(0) as u16;
         Self {
             clients,
             link: if has_links { link } else { 1 },
-            name: (longest_name as u16).min(MAX_NAME_WIDTH) + STATE_WIDTH + 5,
+            name: (longest_name as u16).min(MAX_NAME_WIDTH) + STATE_WIDTH + region_width.min(MAX_NAME_WIDTH) + 5,
             conflict,
             answer: marked_write::width(lab),
         }

@@ -106,7 +106,7 @@ fn column_in_wal(
     marked: &MarkedWrite,
     visibility: Visibility,
 ) -> Option<u16> {
-    let shape = server::shape(row, model, common)?;
+    let shape = server::shape(row, common)?;
     let width = row.areas.bar.width;
     let end = common.scale.columns(marked.position.0, width);
     let is_on_its_timeline = row.node.history == marked.history;
@@ -117,7 +117,7 @@ fn column_in_wal(
             end.clamp(shape.received + 1, shape.overhang)
         }
         Visibility::Visible => end.min(shape.overhang),
-        _ if is_on_its_timeline && row.extent?.end < marked.position => (shape.overhang + 1).max(end).min(width),
+        _ if is_on_its_timeline && row.marks.extent?.end < marked.position => (shape.overhang + 1).max(end).min(width),
         _ if is_on_its_timeline => end,
         _ => return None,
     };

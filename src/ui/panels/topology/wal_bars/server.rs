@@ -7,13 +7,13 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::work::ledger;
 use replab_model::vocabulary::text::count_with_noun;
 use replab_model::{Model, Node};
 
 use super::bar::{self, BarLook, BarShape, Emphasis, Thickness};
 use super::layout::BOXED;
-use super::{Common, Row, is_plain_standby, origins};
+use super::server_marks::BarNote;
+use super::{Common, Row, origins};
 use crate::marks;
 use crate::panels::topology::card::{self, fit_note};
 use crate::panels::topology::tree::NodeTree;
@@ -22,9 +22,6 @@ use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::plot::fill_row;
 use crate::widgets::{self, draw_text_at, node_badge};
-
-/// A healthy standby's lag is only noted from this many bytes on, or it would come and go all the time.
-const NOTABLE_LAG_BYTES: u64 = 8 * 1024;
 
 /// From this width on, a box also has the server's position and timeline.
 const MIN_WIDTH_FOR_POSITION: u16 = 110;
@@ -36,12 +33,7 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     let area = row.areas.server;
     let model = tree.model;
     let is_selected = tree.is_selected(row.branch, view);
-    let stranded = stranded_writes(row.node, model);
-    let change = model.change_that_abandoned(row.node);
-    let is_lossy = change.is_some_and(|change| model.has_lost_writes(change));
-    let has_lost_writes =
-        stranded.is_some() || has_lost_marked_write(row.node, model) || (bytes_beyond_fork(row) > 0 && is_lossy);
-    let alarm = if has_lost_writes && !row.node.is_restored {
+    let alarm = if row.marks.has_lost_writes && !row.node.is_restored {
         Some(theme.bad)
     } else {
         alarm_style(row, model, theme)
@@ -61,12 +53,12 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     } else {
         row.areas.bar
     };
-    if prose::loses_text(&title, row.areas.title.width.into()) {
-        title.spans.truncate(2);
+    while title.spans.len() > 2 && prose::loses_text(&title, row.areas.title.width.into()) {
+        title.spans.pop();
     }
     widgets::line(buf, row.areas.title, title);
 
-    if let Some(shape) = shape(row, model, common) {
+    if let Some(shape) = shape(row, common) {
         let line = row.areas.bar;
         let target = common
             .primary_end
@@ -92,7 +84,7 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
     }
 
     let max_width = note_area.width.saturating_sub(2).into();
-    let (note, style) = note(row, tree, stranded, max_width, theme);
+    let (note, style) = note(row, tree, max_width, theme);
     let note = fit_note(&note, max_width);
     if !note.is_empty() {
         let style = style.or(alarm).unwrap_or(theme.dim);
@@ -101,24 +93,20 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, tree: &NodeTree, common: &Comm
 }
 
 /// The shape of the server's WAL bar; None if it has none.
-pub(super) fn shape(row: &Row, model: Model, common: &Common) -> Option<BarShape> {
+pub(super) fn shape(row: &Row, common: &Common) -> Option<BarShape> {
     if row.has_origins {
         return None;
     }
     let emphasis = Emphasis {
-        is_held_back: row.is_awaited || (row.status.is_some() && is_stopped(row)),
-        has_lost_writes: stranded_writes(row.node, model).is_some() || has_lost_marked_write(row.node, model),
+        is_held_back: row.marks.is_awaited || (row.status.is_some() && is_stopped(row)),
+        has_lost_writes: row.marks.has_lost_writes,
     };
-    Some(BarShape::of(row.extent?, &common.scale, row.areas.bar.width, emphasis))
-}
-
-fn has_lost_marked_write(node: &Node, model: Model) -> bool {
-    let marked = model.shared.marked_write.as_ref();
-    marked.is_some_and(|marked| marked.server == node.name && marked.is_lost(model))
-}
-
-fn bytes_beyond_fork(row: &Row) -> u64 {
-    row.extent.map_or(0, |extent| extent.bytes_beyond_fork())
+    Some(BarShape::of(
+        row.marks.extent?,
+        &common.scale,
+        row.areas.bar.width,
+        emphasis,
+    ))
 }
 
 /// Whether a standby's WAL or its replay stands still.
@@ -137,9 +125,9 @@ fn alarm_style(row: &Row, model: Model, theme: &Theme) -> Option<Style> {
     let is_rival = node.is_primary() && node.accepts_writes() && model.primary.as_ref() != Some(&node.name);
     let is_paused = node.sample.as_ref().is_some_and(|sample| sample.replay_paused) && !node.is_restored;
 
-    if row.is_awaited || is_rival || (is_needed && node.has_failed()) {
+    if row.marks.is_awaited || is_rival || (is_needed && node.has_failed()) {
         Some(theme.bad)
-    } else if node.has_failed() || is_paused || (bytes_beyond_fork(row) > 0 && !node.is_restored) {
+    } else if node.has_failed() || is_paused || (row.marks.bytes_beyond_fork() > 0 && !node.is_restored) {
         Some(theme.warn)
     } else {
         None
@@ -216,12 +204,22 @@ fn title_line(row: &Row, model: Model, alarm: Option<Style>, is_selected: bool, 
     line.push_span(span!(name_style; "{} {}", badge.glyph, node.name));
     let is_old_primary = node.is_primary() && node.has_failed() && model.write_target_name() != Some(&node.name);
     let is_roomy = row.areas.server.height > 1;
+    let region = model.shared.regions.region(&node.name);
+    // The glyph says the same as such a word, which makes way for the region.
+    let is_usual = [node_badge::PRIMARY, node_badge::STANDBY].contains(&badge.word);
+    if let Some(region) = region
+        && is_usual
+        && !is_roomy
+    {
+        line.push_span(span!(theme.dim; " · {region} "));
+        return line;
+    }
+
     line.push_span(span!(style.not_bold(); " {} ", badge.word));
     if is_old_primary && is_roomy {
         line.push_span(span!(theme.dim; "· old primary "));
     }
-    let region = model.shared.regions.region(&node.name);
-    if is_roomy && let Some(region) = region.filter(|region| **region != node.name) {
+    if let Some(region) = region {
         line.push_span(span!(theme.dim; "· {region} "));
     }
     line
@@ -253,40 +251,6 @@ fn lease_spans(node: &Node, model: Model, theme: &Theme) -> Vec<Span<'static>> {
     ]
 }
 
-/// Acknowledged writes that the primary lacks, and that another server has.
-#[derive(Clone, Copy)]
-struct Stranded {
-    writes: u64,
-    /// Whether `verify` has found them there. Otherwise the server acknowledged them, but couldn't be read.
-    is_found: bool,
-}
-
-impl Stranded {
-    /// The longest form first.
-    fn forms(self) -> [String; 3] {
-        let has = if self.is_found { "has" } else { "may have" };
-        let writes = self.writes;
-        [
-            format!("{has} {}", count_with_noun(writes, "lost write")),
-            format!("{has} the {writes} lost"),
-            format!("{has} {writes}"),
-        ]
-    }
-}
-
-fn stranded_writes(node: &Node, model: Model) -> Option<Stranded> {
-    let verification = model.current_verification()?;
-    let (writes, is_found) = match verification.held.get(&node.name) {
-        Some(held) => (held, true),
-        None if node.is_primary() && verification.unread.contains(&node.name) => {
-            (&model.change_that_abandoned(node)?.counted.as_ref()?.writes, false)
-        }
-        None => return None,
-    };
-    let writes = ledger::count(writes);
-    (writes > 0).then_some(Stranded { writes, is_found })
-}
-
 /// The colour of the writes that a server has: one if they were written there, another if they were replicated.
 pub(super) fn solid_style(node: &Node, is_own: bool, theme: &Theme) -> Style {
     if !node.is_responding() {
@@ -309,7 +273,7 @@ pub(super) fn thickness(row: &Row, model: Model) -> Thickness {
 }
 
 fn look(row: &Row, model: Model, alarm: Option<Style>, theme: &Theme) -> BarLook {
-    let is_following = row.status.is_some() && bytes_beyond_fork(row) == 0;
+    let is_following = row.status.is_some() && row.marks.bytes_beyond_fork() == 0;
 
     BarLook {
         thickness: thickness(row, model),
@@ -323,7 +287,7 @@ fn look(row: &Row, model: Model, alarm: Option<Style>, theme: &Theme) -> BarLook
 fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, common: &Common, view: &View) {
     let theme = &view.theme;
     let scale = &common.scale;
-    let Some((fork, extent)) = common.fork.zip(row.extent) else {
+    let Some((fork, extent)) = common.fork.zip(row.marks.extent) else {
         return;
     };
     let is_on_new_timeline = row.node.history == model.primary_node().and_then(|primary| primary.history);
@@ -360,47 +324,32 @@ fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, comm
 }
 
 /// What the end of the bar means, and its style unless that is the server's.
-fn note(
-    row: &Row,
-    tree: &NodeTree,
-    stranded: Option<Stranded>,
-    max_width: usize,
-    theme: &Theme,
-) -> (String, Option<Style>) {
+fn note(row: &Row, tree: &NodeTree, max_width: usize, theme: &Theme) -> (String, Option<Style>) {
     let model = tree.model;
-    let node = row.node;
     if row.has_origins
         && row.areas.server.height > 1
         && let Some(error) = origins::apply_error_in_lesson(model)
     {
         return (prose::shortened(error, max_width), Some(theme.bad));
     }
-    if node.phase.is_some() || node.is_restored || row.extent.is_none() {
-        return card::note(tree, row.branch, theme);
-    }
-    if let Some(stranded) = stranded
-        && row.extent.is_some_and(|extent| extent.fork.is_some())
-    {
-        return (
-            prose::first_fitting(stranded.forms(), max_width).unwrap_or_default(),
-            None,
-        );
-    }
-    if let bytes @ 1.. = bytes_beyond_fork(row) {
-        return (format!("{} diverged", metrics::format_bytes(bytes)), None);
-    }
 
-    // The end of a silent primary's WAL is unknown, and in a split brain each side has a newest WAL of its own.
-    let primary = model
-        .primary_node()
-        .filter(|primary| primary.is_responding() || primary.is_down());
-    let is_newest = node.is_responding() && !row.has_origins && model.rival_primaries().next().is_none();
-    let text = match (primary, row.status.and_then(|status| model.bytes_behind(status))) {
-        (Some(primary), _) if primary.name == node.name && is_newest => "newest WAL".to_owned(),
-        (Some(_), Some(bytes)) if bytes >= NOTABLE_LAG_BYTES || (bytes > 0 && !is_plain_standby(tree, row.branch)) => {
-            format!("{} behind", metrics::format_bytes(bytes))
+    let text = match row.marks.note {
+        BarNote::Activity => return card::note(tree, row.branch, theme),
+        BarNote::Stranded { writes, is_found } => {
+            let has = if is_found { "has" } else { "may have" };
+            let forms = [
+                format!("{has} {}", count_with_noun(writes, "lost write")),
+                format!("{has} the {writes} lost"),
+                format!("{has} {writes}"),
+            ];
+            prose::first_fitting(forms, max_width).unwrap_or_default()
         }
-        _ => String::new(),
+        BarNote::Diverged(bytes) => format!("{} diverged", metrics::format_bytes(bytes)),
+        BarNote::Unacknowledged(bytes) => format!("{} unacknowledged", metrics::format_bytes(bytes)),
+        BarNote::Newest => "newest WAL".to_owned(),
+        BarNote::PlusHeartbeat => "plus heartbeats".to_owned(),
+        BarNote::Behind(bytes) => format!("{} behind", metrics::format_bytes(bytes)),
+        BarNote::Nothing => String::new(),
     };
     (text, None)
 }

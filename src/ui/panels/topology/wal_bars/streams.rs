@@ -1,5 +1,5 @@
-//! The replication links. The primary's standbys hang on one trunk, whose line shows the rule: thin for asynchronous
-//! replication, heavy for `FIRST`, and double for `ANY`. A standby's own line is like the trunk if commits wait for it.
+//! The replication links. The primary's standbys hang on one trunk, whose line shows the rule: thin if commits don't
+//! wait, heavy for `FIRST`, and double for `ANY`. A standby's own line is like the trunk if commits wait for it.
 //! One that follows another server only names that server, so that no lines cross. An old primary has no link,
 //! but it shows a cut, which would keep it from rejoining.
 
@@ -50,7 +50,9 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
     let model = tree.model;
     let source = model.write_target_name();
     let rule = model.write_target_rule().unwrap_or_default();
+    let is_rule_in_use = model.writer.plan.level.waits_for_standbys() || rows.iter().any(|row| row.marks.is_awaited);
     let weight = match rule {
+        _ if !is_rule_in_use => Weight::Thin,
         SyncRule::Off => Weight::Thin,
         SyncRule::First(..) => Weight::Heavy,
         SyncRule::Any(..) => Weight::Double,
@@ -60,8 +62,11 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
     let mut branches: Vec<(u16, Weight)> = Vec::new();
     for row in rows.iter().filter(|row| row.status.is_some()) {
         let is_on_trunk = source_row.is_some() && row.node.upstream.as_ref() == source;
-        let counts = matches!(sync_state(row), Some(SyncState::Sync | SyncState::Quorum)) || row.is_awaited;
-        let own_weight = if is_on_trunk && counts { weight } else { Weight::Thin };
+        let own_weight = if is_on_trunk && row.marks.is_waited_for {
+            weight
+        } else {
+            Weight::Thin
+        };
         draw_branch(buf, row, tree, own_weight, is_on_trunk, theme);
         if is_on_trunk {
             branches.push((row.bar_y(), own_weight));
@@ -129,10 +134,10 @@ fn draw_trunk(buf: &mut Buffer, x: u16, branches: &[(u16, Weight)], weight: Weig
 }
 
 fn draw_branch(buf: &mut Buffer, row: &Row, tree: &NodeTree, weight: Weight, is_on_trunk: bool, theme: &Theme) {
-    let stream = tree.upstream_stream_state(row.branch);
+    let Some(stream) = row.marks.stream else { return };
     let is_upstream_down = tree.model.upstream_of(row.node).is_none_or(Node::is_down);
     let style = match stream {
-        _ if row.is_awaited => theme.bad,
+        _ if row.marks.is_awaited => theme.bad,
         StreamState::Live { .. } if tree.has_upstream_link_fault(row.branch) => theme.warn,
         StreamState::Live { .. } => line_style(weight, theme),
         StreamState::Gone if is_upstream_down || row.node.is_down() => theme.dim,
@@ -181,7 +186,7 @@ fn role_word(row: &Row, stream: StreamState) -> &'static str {
     match sync_state(row) {
         Some(state) => state.word(),
         None if row.status.is_some_and(|status| status.from_archive) => "from archive",
-        None if row.is_awaited => "needed",
+        None if row.marks.is_awaited => "needed",
         None => stream.label(),
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct Level {
     pub us: u64,
 }
 
-fn is_close(a_us: u64, b_us: u64) -> bool {
+pub(super) fn is_close(a_us: u64, b_us: u64) -> bool {
     a_us.abs_diff(b_us) <= NOISE_US.max(a_us.min(b_us) / 100 * NOISE_PERCENT)
 }
 

@@ -1,0 +1,65 @@
+//! What keeps the state line from being green, although there is no fault and no finding. A finding needs a grace period,
+//! and what a command in progress causes is none. The picture shows such things at once, and the line mustn't contradict
+//! it.
+
+use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::replication::status::LinkStatus;
+use crate::{Model, Node, NodeName};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unsettled {
+    Starting(NodeName),
+    NotResponding(NodeName),
+    NotStreaming(NodeName),
+    NotReceiving { subscriber: NodeName, publisher: NodeName },
+    RowsDiffer,
+    ClientsHeldUp,
+}
+
+impl Model<'_> {
+    /// The first such thing in this group.
+    pub(super) fn unsettled(self) -> Option<Unsettled> {
+        let mut nodes = self.members();
+        if let Some(found) = nodes.find_map(|node| self.unsettled_node(node)) {
+            return Some(found);
+        }
+
+        let mut subscriptions = self.shared.drawn_subscriptions();
+        if let Some(status) = subscriptions.find(|status| !status.state.is_healthy()) {
+            return Some(Unsettled::NotReceiving {
+                subscriber: status.subscriber.clone(),
+                publisher: status.publisher.clone(),
+            });
+        }
+
+        // A lesson may ask what became of a conflict's row.
+        let row = self.shared.current_conflict_row();
+        let is_row_marked = self.shared.script.is_none() && row.is_some_and(|row| row.differs());
+        if is_row_marked || !self.shared.differences.is_empty() {
+            return Some(Unsettled::RowsDiffer);
+        }
+        self.clients_state().is_held_up().then_some(Unsettled::ClientsHeldUp)
+    }
+
+    fn unsettled_node(self, node: &Node) -> Option<Unsettled> {
+        let name = || node.name.clone();
+        let is_pending = self.pending_start_of(&node.name).is_some();
+        let is_empty_machine = node.state == NodeState::Created && node.sample.is_none() && node.upstream.is_none();
+        if is_empty_machine && !is_pending {
+            return None;
+        }
+        if node.sample.is_none() || self.is_starting(node) {
+            return Some(Unsettled::Starting(name()));
+        }
+        if !node.is_responding() {
+            return Some(Unsettled::NotResponding(name()));
+        }
+        if !node.is_standby() || self.is_just_promoted(node) {
+            return None;
+        }
+
+        let status = self.standby_status(node);
+        let gets_wal = matches!(status.link, LinkStatus::Connected(_) | LinkStatus::Unseen) || status.from_archive;
+        (!gets_wal).then(|| Unsettled::NotStreaming(name()))
+    }
+}
