@@ -6,6 +6,7 @@
 #[path = "../support/model.rs"]
 mod support;
 
+mod claims;
 mod glance;
 mod grading;
 mod old_passwords;

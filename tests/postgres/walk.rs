@@ -1,12 +1,12 @@
 //! Seeded random walks through the sandbox.
 //!
 //! A walk gives twelve random commands, some of them before the previous one has ended, and writes some rows of its
-//! own. In between, it compares every group's screen with SQL.
+//! own. In between, it compares every group's screen with SQL, and checks each frame's claims (`support::claims`).
 //! It then repairs the cluster using only the lab's advice, and ends with the after-check and, if there is an archive, a
 //! restore. It also checks that the lab blames each loss on the right change of primary.
 //!
 //! The seed's last digit selects the kind of lab. From seed 1000 on, a walk changes the primary two or three times
-//! instead of giving random commands. To run other seeds:
+//! instead of giving random commands, and from seed 2000 on, it also does what `people` do. To run other seeds:
 //!
 //! ```sh
 //! REPLAB_WALK_SEEDS="$(seq 500 529)" cargo test --test postgres -- --extended walk/
@@ -21,7 +21,9 @@ mod commands;
 mod copies;
 mod guidance;
 mod losses;
+mod marks;
 mod outcome;
+mod people;
 mod repair;
 mod suggestions;
 
@@ -45,6 +47,7 @@ use crate::after_check::{Baseline, Expected};
 use crate::oracle::play::capture_groups;
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::backends::DOCKER_LAB_SERVERS;
+use crate::support::claims::ClaimChecker;
 use crate::support::harness::Harness;
 use crate::support::patroni::INSTALLED;
 use crate::support::sentences::assert_no_silent_cut;
@@ -62,6 +65,8 @@ enum Shape {
     Standbys(u32),
     CascadeWithArchive,
     Primaries,
+    ThreePrimaries,
+    Abroad,
     Regions,
     Patroni,
 }
@@ -88,11 +93,25 @@ const LABS_FOR_CHANGES: [(&str, Shape, bool); 4] = [
     ("changes-under-patroni", Shape::Patroni, false),
 ];
 
+/// The same for the walks of `people`.
+const LABS_FOR_PEOPLE: [(&str, Shape, bool); 10] = [
+    ("people", Shape::Standbys(2), false),
+    ("people-with-three-primaries", Shape::ThreePrimaries, false),
+    ("people-abroad", Shape::Abroad, false),
+    ("people-in-a-cascade", Shape::CascadeWithArchive, false),
+    ("people-in-regions", Shape::Regions, false),
+    ("people", Shape::Standbys(3), false),
+    ("people-under-patroni", Shape::Patroni, false),
+    ("people-in-docker", Shape::Standbys(2), true),
+    ("people-with-three-primaries", Shape::ThreePrimaries, false),
+    ("people", Shape::Standbys(2), false),
+];
+
 /// One test for each of the usual seeds, or for each seed in `REPLAB_WALK_SEEDS`.
 pub fn generate() -> Vec<Test> {
     let usual_tier = |seed| match seed {
         0..3 => Tier::Short,
-        3..10 | 1_000..1_004 => Tier::Extended,
+        3..10 | 1_000..1_004 | 2_000..2_005 => Tier::Extended,
         _ => Tier::Nightly,
     };
     let seeds: Vec<(u64, Tier)> = match std::env::var("REPLAB_WALK_SEEDS") {
@@ -102,16 +121,17 @@ pub fn generate() -> Vec<Test> {
             .collect(),
         Err(_) => (0..40)
             .chain(1_000..1_020)
+            .chain(2_000..2_040)
             .map(|seed| (seed, usual_tier(seed)))
             .collect(),
     };
 
     let mut tests = Vec::new();
     for (seed, tier) in seeds {
-        let labs: &[_] = if seed < changes::FIRST_SEED {
-            &LABS
-        } else {
-            &LABS_FOR_CHANGES
+        let labs: &[_] = match seed {
+            ..changes::FIRST_SEED => &LABS,
+            changes::FIRST_SEED..people::FIRST_SEED => &LABS_FOR_CHANGES,
+            people::FIRST_SEED.. => &LABS_FOR_PEOPLE,
         };
         let (name, shape, in_docker) = labs[seed as usize % labs.len()];
         let declaration = if in_docker {
@@ -134,6 +154,7 @@ async fn run(seed: u64, shape: Shape, in_docker: bool) {
     let mut walk = Walk::begin(harness, seed).await;
     match std::env::var("REPLAB_WALK_COMMANDS") {
         Ok(list) => walk.play(&list).await,
+        Err(_) if seed >= people::FIRST_SEED => walk.act_like_a_person().await,
         Err(_) if seed >= changes::FIRST_SEED => walk.change_the_primary_repeatedly().await,
         Err(_) => walk.improvise().await,
     }
@@ -151,6 +172,8 @@ async fn start_lab(shape: Shape, in_docker: bool) -> Option<Harness> {
             topology.archive = ArchiveMode::On;
         }
         Shape::Primaries => topology = Topology::with_primaries(2, 1),
+        Shape::ThreePrimaries => topology = Topology::with_primaries(3, 0),
+        Shape::Abroad => topology = replab_scenario::load_topology("abroad".as_ref()).unwrap(),
         Shape::Patroni => {
             let topology = Topology::under_patroni(PatroniPlan {
                 etcd_members: 1,
@@ -196,6 +219,7 @@ impl Drop for History {
 pub struct Walk {
     pub harness: Harness,
     view: RefCell<View>,
+    claims: RefCell<ClaimChecker>,
     rng: SeededRng,
     history: History,
     baseline: Baseline,
@@ -222,6 +246,7 @@ impl Walk {
         harness.psql(&primary, guidance::CREATE_OWN_TABLE).await;
         Self {
             view: RefCell::new(view),
+            claims: RefCell::default(),
             baseline: Baseline::record(&mut harness, TABLE, &primary, &expected).await,
             harness,
             rng: SeededRng::new(seed, 0),
@@ -334,17 +359,21 @@ impl Walk {
     /// Returns whether the condition held within the timeout.
     async fn wait_until(&mut self, timeout: Duration, holds: impl Fn(&Lab) -> bool) -> bool {
         let end = Instant::now() + timeout;
+        // The frames since the last wait haven't been seen.
+        self.claims.take();
         let probe = |lab: &Lab| {
             guidance::follow_lab(&mut self.view.borrow_mut(), lab);
-            if holds(lab) {
-                Some(true)
+            if let Some((claim, why)) = self.claims.borrow_mut().check(lab) {
+                Some(Err(format!("{claim} is false, under {:?}: {why}", lab.situation(0).1)))
+            } else if holds(lab) {
+                Some(Ok(true))
             } else {
-                (Instant::now() >= end).then_some(false)
+                (Instant::now() >= end).then_some(Ok(false))
             }
         };
         let has_held = self.harness.until_lab("a condition or its timeout", probe).await;
         self.record_progress();
-        has_held
+        has_held.unwrap_or_else(|why| self.fail(&why))
     }
 
     async fn compare_screen_with_sql(&mut self) {
@@ -355,6 +384,7 @@ impl Walk {
         }
         self.compare_losses_with_sql().await;
         self.check_guidance().await;
+        self.check_marks().await;
     }
 
     fn lab(&self) -> &Lab {

@@ -6,6 +6,8 @@ pub mod background;
 pub mod bare;
 pub mod browser;
 pub mod built_in;
+#[allow(dead_code, reason = "the tests without servers plant the bugs")]
+pub mod claims;
 pub mod empty_engine;
 pub mod engine_proxy;
 pub mod engines;

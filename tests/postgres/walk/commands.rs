@@ -131,6 +131,11 @@ pub fn draw(lab: &Lab, rng: &mut SeededRng) -> Option<Command> {
 
 /// Fills the holes of a command like those of [`DRAWN`].
 pub fn fill(text: &str, lab: &Lab, rng: &mut SeededRng) -> Option<Command> {
+    fill_all(text, lab, rng)?.pop()
+}
+
+/// The same for commands with semicolons between them. `{r}` is the region of `{a}`.
+pub fn fill_all(text: &str, lab: &Lab, rng: &mut SeededRng) -> Option<Vec<Command>> {
     let mut text = text.to_owned();
     let number = rng.below(lab.group_count() as u64) as usize;
     let group = lab.group_at(number);
@@ -153,14 +158,16 @@ pub fn fill(text: &str, lab: &Lab, rng: &mut SeededRng) -> Option<Command> {
         ("{h}", other_group.group_name.as_ref()),
         ("{q}", other_group.primary.as_ref()),
         ("{new}", new.as_ref()),
+        ("{r}", pair.first().and_then(|node| lab.shared.regions.region(node))),
     ] {
         if text.contains(hole) {
             text = text.replace(hole, name?.as_str());
         }
     }
 
-    let command: Command = text.replace("{rule}", &draw_rule(group, rng)).parse().ok()?;
-    Some(command.for_group(group.group_name.as_ref()))
+    let text = text.replace("{rule}", &draw_rule(group, rng));
+    let parse = |text: &str| Some(text.parse::<Command>().ok()?.for_group(group.group_name.as_ref()));
+    text.split("; ").map(parse).collect()
 }
 
 /// Mostly a rule that lists some standbys. Sometimes it lists `*`, or the primary too.

@@ -62,6 +62,7 @@ impl Walk {
             let found = [
                 false_prediction,
                 false_suggestion,
+                self.missing_suggestion(),
                 self.outdated_refusal(),
                 self.outdated_effect(&servers),
             ];
@@ -73,9 +74,24 @@ impl Walk {
         }
     }
 
+    /// While there is a fault, a suggestion leads on.
+    fn missing_suggestion(&self) -> Option<String> {
+        let view = self.view.borrow();
+        let all = view.suggestions.as_ref()?;
+        let model = self.harness.model();
+        let is_waiting = !self.lab().shared.ops.is_empty() || model.patroni.is_some();
+        let has_given_up = all.shown().is_none() && !all.is_closing(model) && !is_waiting;
+        let fault = model.lab_faults().pop()?;
+        has_given_up.then(|| format!("there is no suggestion, although {}", fault.describe()))
+    }
+
     fn outdated_refusal(&self) -> Option<String> {
         let shown = self.view.borrow().toast.as_ref()?.text.clone();
-        (press_failover(&mut View::default(), self.lab()).as_ref() != Some(&shown)).then_some(shown)
+        let mut fresh = View {
+            group: self.view.borrow().group,
+            ..View::default()
+        };
+        (press_failover(&mut fresh, self.lab()).as_ref() != Some(&shown)).then_some(shown)
     }
 
     fn outdated_effect(&self, servers: &Snapshots) -> Option<String> {

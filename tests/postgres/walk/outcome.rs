@@ -30,7 +30,15 @@ impl Walk {
             }
         }
 
-        let passes = |found: &Difference| found.rule == Rule::CommitsWait && announced.contains(&found.server);
+        // A rule that was set by hand belongs to one server, so the walk can't know what the last primary should have.
+        let is_set_by_hand = self
+            .history
+            .commands
+            .iter()
+            .any(|command| command.contains("ALTER SYSTEM"));
+        let passes = |found: &Difference| {
+            found.rule == Rule::CommitsWait && (is_set_by_hand || announced.contains(&found.server))
+        };
         let all_pass = |found: &[Difference]| found.iter().all(passes);
         let found = self
             .baseline
