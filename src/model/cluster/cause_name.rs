@@ -11,8 +11,6 @@ worded! {
     pub enum CauseName {
         /// Nothing explains the finding.
         #[default]
-        ConflictNotCompared = "conflict-not-compared",
-        ConninfoIgnored = "conninfo-ignored",
         Unknown = "unknown",
         /// An error that isn't in the table of known errors.
         OtherError = "other-error",
@@ -39,8 +37,10 @@ worded! {
         ColumnMissing = "column-missing",
         Command = "command",
         ConfigError = "config-error",
+        ConflictNotCompared = "conflict-not-compared",
         ConnectionHangs = "connection-hangs",
         ConnectionRefused = "connection-refused",
+        ConninfoIgnored = "conninfo-ignored",
         ConninfoSyntax = "conninfo-syntax",
         ContainerRemoved = "container-removed",
         CopyNotPermitted = "copy-not-permitted",
@@ -213,5 +213,15 @@ impl From<String> for CauseName {
 impl From<CauseName> for &str {
     fn from(name: CauseName) -> Self {
         name.word()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_of_another_version_is_unknown() {
+        assert_eq!(CauseName::from("cosmic-rays".to_owned()), CauseName::Unknown);
     }
 }

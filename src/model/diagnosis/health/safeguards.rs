@@ -85,10 +85,10 @@ impl<'a> Model<'a> {
             });
         }
 
-        // The inspection may be from just before a promotion.
         let text = "A server only uses primary_conninfo if it starts with standby.signal, so this one is a primary and \
                     replicates nothing. A standby also needs its data from pg_basebackup, and not from its own initdb. If it \
                     is meant to be a primary, remove the setting.";
+        // The inspection may be from just before a promotion.
         (node.sample.as_ref()?.timeline == 1).then(|| explained(CauseName::ConninfoIgnored, text))
     }
 

@@ -677,7 +677,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             later lines are ignored. The fix disables every line with such a method, except those for postgres, so if one \
             is meant for other clients, narrow it instead.",
         remedy: Remedy::ChangeHba,
-        commands: &[(Own, "sed -E -i.bak -e '/[[:space:]]postgres[[:space:]]+peer/b' -e '/[[:space:]](peer|ident|ldap|pam|radius|gss|oauth)/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        commands: &[(Own, "sed -E -i.bak -e '/[[:space:]]postgres[[:space:]]+peer/b' -e '/[[:space:]](peer|ident|ldap|pam|radius|gss|oauth)([[:space:]]|$)/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
         ..SERVING
     },
     KnownError {
