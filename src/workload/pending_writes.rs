@@ -18,7 +18,7 @@ const LATENCY_INTERVAL: Duration = Duration::from_millis(500);
 const IN_FLIGHT_INTERVAL: Duration = Duration::from_millis(100);
 const IN_FLIGHT_THRESHOLD: Duration = Duration::from_millis(50);
 
-/// Write latency, in microseconds.
+/// The latency of acknowledged writes, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
     /// The number of responses, excluding unknown outcomes.
@@ -256,7 +256,7 @@ impl WriteBatch {
         let last_range = slot.completed;
         if let Some((_, started)) = slot.in_flight.take() {
             self.in_flight -= 1;
-            if ack != Ack::Unknown {
+            if matches!(ack, Ack::Acked | Ack::AckedWithWarning) {
                 let took = now.saturating_duration_since(started);
                 self.latency.saturating_record(took.as_micros() as u64);
             }

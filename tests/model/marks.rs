@@ -83,9 +83,9 @@ fn no_kind_of_server_is_added_beyond_the_limit() {
 fn a_held_key_gives_no_backlog_of_commands() {
     let story = healthy();
     let held: Vec<u64> = [0].into_iter().chain((500..5_000).step_by(33)).collect();
-    let delayed_by_a_network = vec![0, 500, 533, 800, 801, 1_100];
-    let tapped = vec![0, 150, 300, 450];
-    for (times_ms, expected) in [(held, 2), (delayed_by_a_network, 2), (tapped, 4)] {
+    let delayed_by_a_network = vec![0, 500, 533, 566, 600, 900, 901, 1_200];
+    let tapped = vec![0, 150, 300, 450, 600];
+    for (times_ms, expected) in [(held, 4), (delayed_by_a_network, 4), (tapped, 5), (vec![0; 3], 3)] {
         for key in ['a', 'f', '1', 'l'] {
             let mut view = view();
             let intents = times_ms.iter().filter_map(|at_ms| {

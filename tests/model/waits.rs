@@ -373,6 +373,19 @@ fn wait_is_shown_when_long_or_blocked() {
     assert_snapshot!(journals());
 }
 
+#[test]
+fn a_slow_commit_in_an_old_sample_is_not_blocked() {
+    let mut lab = Lab::live(2);
+    lab.command_ok("slow p s1 300ms");
+    lab.observe_all("FIRST 1 (s1)", &[]);
+    lab.waiting(&[550]);
+    lab.wait_ms(900);
+    assert_eq!(lab.model.first_group().blocked_commits(), []);
+
+    lab.waiting(&[1_450]);
+    assert_eq!(lab.model.first_group().blocked_commits().len(), 1);
+}
+
 /// Its clients have lost it: whatever becomes of their commits, they wait for no standby.
 #[test]
 fn no_commit_waits_on_a_stopped_server() {

@@ -197,6 +197,9 @@ async fn tables_change_everywhere_under_load() {
         ("CREATE TABLE keyless (id int)", "primary key"),
         ("ALTER TABLE nowhere ADD a int", "42P01"),
     ] {
+        // On a busy machine, the last change may still be holding a subscription up, which is another reason to refuse.
+        let are_healthy = |model: Model| model.shared.subscription_status.iter().all(|it| it.state.is_healthy());
+        harness.until_true("healthy subscriptions", are_healthy).await;
         let refused = harness.try_command(&format!("ddl {text}")).await.unwrap_err();
         assert!(refused.contains(why), "{refused}");
         assert_eq!(harness.psql("a", "SELECT to_regclass('keyless') IS NULL").await, "t");

@@ -1,6 +1,7 @@
 //! What the lab's clients are doing. Their lane on the timeline records it, so their block in the picture and the state
 //! line take it from there.
 
+use crate::cluster::network::links::LinkEnd;
 use crate::cluster::replication::waiting_commits::BlockedCommit;
 use crate::diagnosis::incident::lanes::LaneState;
 use crate::{Lsn, Model, ModelMut};
@@ -11,8 +12,8 @@ pub enum ClientsState {
     Writing,
     /// They have sent a commit or a login, and get no answer.
     Waiting,
-    /// They get errors.
-    Refused,
+    /// They get errors, or their logins time out.
+    Failing,
     Paused,
     /// They are meant to write, but haven't lately, as just after a pause.
     Idle,
@@ -21,7 +22,7 @@ pub enum ClientsState {
 impl ClientsState {
     /// Whether they want to write, and can't.
     pub fn is_held_up(self) -> bool {
-        matches!(self, Self::Waiting | Self::Refused)
+        matches!(self, Self::Waiting | Self::Failing)
     }
 }
 
@@ -31,7 +32,7 @@ impl Model<'_> {
         let plan = &self.writer.plan;
         let is_paused = (plan.paused || plan.clients == 0) && self.writer.guests.is_none();
         let Some(target) = self.write_target_node() else {
-            return ClientsState::Refused;
+            return ClientsState::Failing;
         };
 
         if self.blocked_commits().iter().any(BlockedCommit::is_from_lab_client) {
@@ -44,13 +45,14 @@ impl Model<'_> {
         let lane = self.incidents.state_of_clients();
         // The lane only begins once the lab is live.
         let is_writing_before_lane = lane == LaneState::Absent && self.writer.pulse.commits > 0;
+        let is_cut_off = self.shared.links.is_cut(&LinkEnd::Client, &target.name.clone().into());
         if target.is_down() || lane == LaneState::Failing {
-            ClientsState::Refused
+            ClientsState::Failing
         } else if target.is_frozen() {
             ClientsState::Waiting
         } else if lane == LaneState::Acknowledged || is_writing_before_lane {
             ClientsState::Writing
-        } else if self.writer.pulse.waiting.is_empty() {
+        } else if self.writer.pulse.waiting.is_empty() && !is_cut_off {
             ClientsState::Idle
         } else {
             ClientsState::Waiting

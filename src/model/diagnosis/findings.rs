@@ -2,6 +2,7 @@
 
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::command::Command;
+use crate::cluster::log::known_errors::is_lasting_refusal;
 use crate::cluster::log::logged_errors::{LoggedError, ShutdownRequest};
 use crate::cluster::log::pattern;
 use crate::cluster::nodes::inspection::{PublisherState, Tables, Wait, XminHolder};
@@ -214,6 +215,9 @@ impl<'a> Finding<'a> {
         self.fill(match (self.symptom, self.subject) {
             (Symptom::NotConnected, _) if matches!(self.cause, Cause::Circle | Cause::UpstreamCutOff(_)) => {
                 "{node} isn't getting WAL from a primary"
+            }
+            (Symptom::NoAnswer, _) if matches!(self.cause, Cause::ClientError(why) if is_lasting_refusal(why)) => {
+                "{node} refuses the lab's connections"
             }
             (Symptom::NotConnected, Subject::Subscription(_)) => "{subject} on {node} is receiving nothing",
             (Symptom::NotConnected, Subject::MissingSubscription(_)) => "{node} is receiving nothing from {peer}",

@@ -90,7 +90,7 @@ pub struct IncidentLog {
     pub lanes: Vec<Lane>,
     /// A node's lane here covers its lane in `lanes`, wherever it has a state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    sandbox_lanes: Vec<Lane>,
+    pub sandbox_lanes: Vec<Lane>,
     /// Oldest first, like the next two.
     pub incidents: Vec<Incident>,
     pub outages: Vec<Outage>,
@@ -158,7 +158,8 @@ impl IncidentLog {
     pub fn describe_last_outage(&self) -> Option<String> {
         let OutagePhases { outage, text } = self.phases.as_ref()?;
         let is_last = self.outages.last() == Some(outage) && self.run_start.is_some_and(|start| start <= outage.from);
-        is_last.then(|| format!("RTO {} = {text}", format_micros(outage.to.us_since(outage.from))))
+        let is_current = is_last && !self.state_of_clients().is_outage();
+        is_current.then(|| format!("RTO {} = {text}", format_micros(outage.to.us_since(outage.from))))
     }
 
     /// Whether writes have failed, and none has been acknowledged for a while.
@@ -167,7 +168,11 @@ impl IncidentLog {
     }
 
     pub fn state_of_clients(&self) -> LaneState {
-        let lane = self.lanes.iter().find(|lane| lane.owner == LaneOwner::Clients);
+        self.state_of(&LaneOwner::Clients)
+    }
+
+    pub fn state_of(&self, owner: &LaneOwner) -> LaneState {
+        let lane = self.lanes.iter().find(|lane| lane.owner == *owner);
         lane.map_or(LaneState::Absent, Lane::state)
     }
 

@@ -21,6 +21,8 @@ mod levels;
 
 /// The scale reaches at least this many microseconds, so that the noise of an idle machine stays at the bottom.
 const MIN_TOP_US: u64 = 20_000;
+/// A write in progress only counts once it has waited this long, because it may be about to fail.
+const LONG_WAIT_US: u64 = 50_000;
 const BLOCKED: char = '░';
 
 /// Draws the worst latency of these groups into `graph`, and its scale into the [`GUTTER`] to the left.
@@ -65,7 +67,7 @@ fn latency_at(point: &ChartPoint) -> Option<Latency> {
     if point.is_blocked {
         return Some(Latency::Blocked);
     }
-    let oldest_us = Some(point.oldest_us).filter(|us| *us > 0);
+    let oldest_us = Some(point.oldest_us).filter(|us| *us >= LONG_WAIT_US);
     point.p50_us.max(oldest_us).map(Latency::Micros)
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
         _ if model.shared.engine_down.is_some() => badge("?", LAST_KNOWN, theme.dim),
         NodeState::Created if is_empty(model, node) => badge("○", "empty", theme.dim),
         NodeState::Running if model.is_starting(node) => badge("◌", "starting", theme.dim),
-        NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => badge("▲", "no answer", theme.bad),
+        NodeState::Running if model.gives_no_answer(node) => badge("▲", "no answer", theme.bad),
         _ => match &node.sample {
             None => badge("◌", "starting", theme.dim),
             Some(s) if node.is_restored && s.role == Role::Primary => badge("◈", "restored", theme.info),

@@ -162,7 +162,7 @@ fn stale_data_is_grey() {
             Panel::Writes,
             &["0/5A1C3F0", "9.0 kB behind", "███", "48,203"][..],
         ),
-        ((160, 45), Panel::Latency, &["▆▆▆▆", "1.0 ms"]),
+        ((160, 45), Panel::Latency, &["▅▅▅▅", "1.0 ms"]),
         ((80, 24), Panel::Cluster, &["9.0 kB", "███", "1,266/s"]),
     ] {
         let view = super::at_panel(panel);

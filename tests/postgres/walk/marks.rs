@@ -8,6 +8,7 @@ use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::lag::LargestLag;
+use replab_model::cluster::work::commit_cost::Latency;
 use replab_model::cluster::work::marked_write::Visibility;
 use replab_model::diagnosis::clients::ClientsState;
 use replab_model::diagnosis::situation::Situation;
@@ -15,10 +16,11 @@ use replab_model::vocabulary::terms::CommitLevel;
 use replab_ui::panels::topology::StreamState;
 use serde::Deserialize;
 
-use super::Walk;
+use super::{PATIENCE, Walk};
 use crate::oracle::servers::snapshot_with;
 use crate::support::claims::frame::{Frame, Server};
 use crate::support::harness::Harness;
+use crate::support::screen::{picture, view};
 
 /// The walks watch this query, because its result is known for each server.
 pub const WATCHED_QUERY: &str = "SELECT pg_is_in_recovery()::text";
@@ -150,6 +152,22 @@ const CLAIMS: &[Claim] = &[
                 .first_mut()
                 .filter(|group| group.clients == ClientsState::Waiting)?;
             group.clients = ClientsState::Writing;
+            Some(())
+        },
+    },
+    Claim {
+        name: "sql-latency",
+        check: |moment| {
+            moment.frame.groups.iter().find_map(|group| {
+                let [before, after] = moment.answers_of(group.target.as_ref()?.as_str())?;
+                let has_no_commit = group.clients == ClientsState::Failing && after.writes == before.writes;
+                let is_shown = matches!(group.latency, Some(Latency::Micros(_)));
+                (has_no_commit && is_shown).then(|| format!("{:?}", group.latency))
+            })
+        },
+        plant: |moment| {
+            let group = moment.frame.groups.first_mut()?;
+            (group.clients, group.latency) = (ClientsState::Failing, Some(Latency::Micros(200)));
             Some(())
         },
     },
@@ -336,4 +354,58 @@ async fn every_check_against_sql_catches_its_planted_bug() {
     assert_eq!(untested, [""; 0]);
     let page = include_str!("../../../docs/development/claims.md");
     assert!(CLAIMS.iter().all(|claim| page.contains(&format!("`{}`", claim.name))));
+}
+
+/// Plays the commands with all checks, waits for each text on the screen, and checks again.
+async fn assert_shown_after(topology: Topology, commands: &[&str], texts: &[&str]) {
+    let started = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default());
+    let Some(harness) = Box::pin(started).await else { return };
+    let mut walk = Walk::begin(harness, 0).await;
+    for command in commands {
+        walk.play(command).await;
+    }
+
+    for text in texts {
+        let screen = |lab: &Lab| picture(lab, &view(), (160, 45));
+        let is_shown = walk.wait_until(PATIENCE, |lab| screen(lab).contains(text)).await;
+        assert!(is_shown, "no {text} in\n{}", screen(walk.lab()));
+    }
+    walk.check_marks().await;
+    walk.harness.close().await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn a_standby_without_hot_standby_is_not_starting() {
+    let commands = [
+        "kill s2",
+        "shell s2 echo hot_standby=off >> $PGDATA/postgresql.auto.conf && pg_ctl start",
+    ];
+    let texts = ["s2 refuses the lab's connections", "? no answer"];
+    assert_shown_after(Topology::primary_with_standbys(2), &commands, &texts).await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn writes_that_fail_have_no_latency() {
+    let read_only =
+        r#"shell p psql -c "ALTER SYSTEM SET default_transaction_read_only = on" -c "SELECT pg_reload_conf()""#;
+    assert_shown_after(Topology::primary_with_standbys(1), &[read_only], &["WRITES FAIL"]).await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn a_stopped_wal_receiver_is_on_the_timeline() {
+    let stop = r#"shell s1 kill -STOP $(psql -Atc "SELECT pid FROM pg_stat_wal_receiver")"#;
+    assert_shown_after(Topology::primary_with_standbys(1), &[stop], &["▒ not receiving"]).await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn a_subscription_that_lacks_a_table_has_no_bar() {
+    let unpublish = r#"shell a psql -c "ALTER PUBLICATION replab DROP TABLE replab.writes""#;
+    assert_shown_after(Topology::with_primaries(2, 0), &[unpublish], &["▲ lacks tables"]).await;
+}
+
+#[lab_test(extended, multi_thread, without_docker)]
+async fn a_split_brain_says_when_the_clients_can_not_write() {
+    let commands = ["cut client s1", "shell s1 pg_ctl promote"];
+    let texts = ["the clients can't write to s1"];
+    assert_shown_after(Topology::primary_with_standbys(1), &commands, &texts).await;
 }

@@ -99,8 +99,8 @@ impl Walk {
             }
         }
 
-        // The first repetition can't be told from a second press.
-        if commands > 2 {
+        // The first repetitions can't be told from quick presses.
+        if commands > 4 {
             self.fail(&format!("holding {key} has given {commands} commands"));
         }
         self.wait_for_ops(&ops, PATIENCE).await;

@@ -4,11 +4,13 @@ use replab_model::cluster::nodes::watch::comparison::{Comparison, Presence};
 use replab_model::cluster::primaries::subscriptions::SubscriptionStatus;
 use replab_model::cluster::replication::lag::LargestLag;
 use replab_model::cluster::replication::waiting_commits::BlockedCommit;
+use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::commit_cost::Latency;
 use replab_model::cluster::work::marked_write::Visibility;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::incident::lanes::{Lane, LaneOwner, LaneState};
+use replab_model::diagnosis::findings::Subject;
+use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState};
 use replab_model::diagnosis::situation::Situation;
 use replab_model::vocabulary::terms::{CommitLevel, SyncState};
 use replab_model::{Lab, Model, Node, NodeName, Stamp};
@@ -67,6 +69,11 @@ pub struct GroupFrame {
 pub struct Server {
     pub marks: ServerMarks,
     pub lane: LaneState,
+    /// With what a sandbox draws over it.
+    pub has_healthy_lane: bool,
+    /// Whether a finding says that it isn't streaming.
+    pub is_without_wal: bool,
+    pub gives_no_answer: bool,
     /// False for a restored copy, an empty machine, and a server of another cluster.
     pub is_member: bool,
     pub is_responding: bool,
@@ -177,7 +184,13 @@ fn group(lab: &Lab, model: Model, watch: Option<&Comparison>) -> GroupFrame {
 fn server(lab: &Lab, model: Model, marks: ServerMarks, watch: Option<&Comparison>) -> Server {
     let node = model.group.node(&marks.name).unwrap();
     let owner = LaneOwner::Node(node.name.clone());
-    let lane = model.incidents.lanes.iter().find(|lane| lane.owner == owner);
+    let lane = model.incidents.state_of(&owner);
+    let mut overlays = model.incidents.sandbox_lanes.iter();
+    let is_marked = overlays.any(|overlay| overlay.owner == owner && overlay.state() != LaneState::Absent);
+    // The findings are slow to derive.
+    let is_without_wal = !node.symptoms.is_empty()
+        && (model.findings_of(node).iter())
+            .any(|finding| finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node);
     let status = model.standby_status(node);
     let identifier = node.sample.as_ref().map(|sample| sample.system_identifier);
     let is_foreign = identifier.is_some() && identifier != model.system_identifier;
@@ -186,7 +199,10 @@ fn server(lab: &Lab, model: Model, marks: ServerMarks, watch: Option<&Comparison
     let last_change = model.primary_changes.last();
 
     Server {
-        lane: lane.map_or(LaneState::Absent, Lane::state),
+        lane,
+        has_healthy_lane: lane.is_healthy() && !is_marked,
+        is_without_wal,
+        gives_no_answer: model.gives_no_answer(node),
         is_member: !node.is_restored && !is_foreign && !is_empty,
         is_responding: node.is_responding(),
         is_down: node.is_down(),

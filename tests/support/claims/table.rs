@@ -274,12 +274,29 @@ pub const CLAIMS: &[Claim] = &[
                 LaneState::Down => !server.is_down,
                 LaneState::Primary => server.is_down || !server.is_primary,
                 LaneState::Standby => server.is_down || server.is_primary,
+                LaneState::Starting => server.gives_no_answer,
                 _ => false,
             };
             Some(format!("{:?}", frame.servers().find(is_false)?))
         },
         plant: |frame| {
             frame.servers_mut().find(|server| server.is_down)?.lane = LaneState::Standby;
+            Some(())
+        },
+    },
+    Claim {
+        name: "healthy-lanes",
+        tolerance_ms: CURE_MS,
+        check: |frame| {
+            let is_false = |server: &&Server| frame.is_sandbox && server.has_healthy_lane && server.is_without_wal;
+            Some(format!("{:?}", frame.servers().find(is_false)?))
+        },
+        plant: |frame| {
+            require(frame.is_sandbox)?;
+            frame
+                .servers_mut()
+                .find(|server| server.is_without_wal)?
+                .has_healthy_lane = true;
             Some(())
         },
     },

@@ -132,6 +132,11 @@ pub fn find_client_error(text: &str) -> Option<&'static KnownError> {
     find(Activity::Serving, None, text).map(|(known, _)| known)
 }
 
+/// Whether this is a known error of a client that doesn't end by itself.
+pub(crate) fn is_lasting_refusal(text: &str) -> bool {
+    find_client_error(text).is_some_and(|known| !known.may_pass)
+}
+
 /// The first row that matches a message of unknown origin, such as one that the user has pasted.
 pub fn find_by_message(text: &str) -> Option<&'static KnownError> {
     KNOWN_ERRORS.iter().find(|row| row.values_in(None, text).is_some())

@@ -31,13 +31,17 @@ impl LargestLag {
 }
 
 impl Lab {
-    /// The largest lag of all groups. One whose primary doesn't respond has none, so it only counts if all are like that.
+    /// The largest lag of all groups. One whose primary doesn't respond has none, so it only counts if no other has one.
     pub fn largest_lag(&self) -> LargestLag {
-        let with_primary = self
+        let has_primary = |model: &Model| model.primary_node().is_some_and(Node::is_responding);
+        let lags = self
             .iter()
-            .filter(|model| model.primary_node().is_some_and(Node::is_responding));
-        let lags = with_primary.map(|model| model.largest_lag(&model.lags()));
+            .filter(has_primary)
+            .map(|model| model.largest_lag(&model.lags()));
         let largest = lags.max_by_key(|lag| (*lag == LargestLag::Unknown, lag.amount()));
+        if largest == Some(LargestLag::NoFollower) && !self.iter().all(|model| has_primary(&model)) {
+            return LargestLag::Unknown;
+        }
         largest.unwrap_or(LargestLag::Unknown)
     }
 }

@@ -168,11 +168,10 @@ impl Model<'_> {
             return Vec::new();
         }
 
-        let waits = self.long_waits();
         let usual_us = self.last_median_us().unwrap_or(0).max(self.slow_round_trip_us());
-        let is_overdue = waits.first().is_some_and(|oldest| oldest.age_us / 2 >= usual_us);
+        let is_overdue = self.longest_known_wait_us() / 2 >= usual_us;
         if is_overdue || self.required_standbys().blocked {
-            waits
+            self.long_waits()
         } else {
             Vec::new()
         }
@@ -180,6 +179,14 @@ impl Model<'_> {
 
     pub fn has_blocked_commits(self) -> bool {
         !self.blocked_commits().is_empty()
+    }
+
+    /// The greatest age at which a commit was seen waiting. It may have returned since, as an unused lab samples rarely.
+    fn longest_known_wait_us(self) -> u64 {
+        let listed = self.write_target_node().into_iter().flat_map(commits_still_waiting);
+        let flights = self.writer.pulse.waiting.iter().map(|flight| flight.age_us);
+        let ages = listed.map(|commit| commit.age_us.unsigned_abs()).chain(flights);
+        ages.max().unwrap_or(0)
     }
 
     /// The longest that slow links may delay a commit, in microseconds: the client's, and that of a required standby.

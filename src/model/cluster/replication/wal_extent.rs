@@ -65,7 +65,8 @@ impl Model<'_> {
 
         // The primary's sample may be older than this one, but a standby that streams its WAL has no more than it.
         let fork = self.fork_from_primary(node);
-        let is_connected = status.is_some_and(|status| matches!(status.link, LinkStatus::Connected(_)));
+        let is_connected =
+            status.is_some_and(|status| matches!(status.link, LinkStatus::Connected(_) | LinkStatus::Unseen));
         let primary = self.primary_node().filter(|primary| primary.is_responding());
         let end = match primary.and_then(|primary| primary.sample.as_ref()) {
             Some(newest) if is_connected && fork.is_none() => sample.wal.min(newest.wal),

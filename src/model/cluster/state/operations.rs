@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
 use crate::cluster::failover::handover::Handover;
 use crate::cluster::journal::{EntryKind, Tone};
+use crate::cluster::log::known_errors::is_lasting_refusal;
 use crate::cluster::work::ledger::Ledger;
 use crate::vocabulary::error_report::ErrorKind;
 use crate::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
@@ -140,7 +141,13 @@ impl<'a> Model<'a> {
         let has_just_started =
             node.sampled_at < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
         // A server that was frozen gives no answer, whereas one that is starting refuses connections or closes them.
-        (has_just_started && why.kind != ErrorKind::Timeout) || self.pending_start_of(&node.name).is_some()
+        let may_pass = why.kind != ErrorKind::Timeout && !is_lasting_refusal(&why.message);
+        (has_just_started && may_pass) || self.pending_start_of(&node.name).is_some()
+    }
+
+    /// Whether the lab can't query a running server that it has seen before, and that isn't only starting.
+    pub fn gives_no_answer(self, node: &Node) -> bool {
+        node.is_running() && node.unreachable.is_some() && node.sample.is_some() && !self.is_starting(node)
     }
 
     /// Whether a command in progress may take the primary down, or bring up another one.

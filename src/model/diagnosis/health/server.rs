@@ -2,7 +2,7 @@
 
 use super::standbys::SILENCE_MS;
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::log::known_errors::find_client_error;
+use crate::cluster::log::known_errors::{find_client_error, is_lasting_refusal};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::sample::NodeState;
@@ -44,7 +44,7 @@ impl<'a> Model<'a> {
     pub(super) fn check_logins(node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if let Some(inspections) = node.inspections()
             && let Some(why) = &inspections.last.login_error
-            && is_lasting_refusal(why).unwrap_or(inspections.last.is_login_error_repeated)
+            && find_client_error(why).map_or(inspections.last.is_login_error_repeated, |known| !known.may_pass)
         {
             found.push(Finding::new(node, Symptom::NoLogin, Cause::ClientError(why)));
         }
@@ -113,7 +113,7 @@ impl<'a> Model<'a> {
         }
 
         let why = node.unreachable.as_ref().map(|(_, why)| why.message.as_str());
-        if let Some(why) = why.filter(|why| is_lasting_refusal(why) == Some(true)) {
+        if let Some(why) = why.filter(|why| is_lasting_refusal(why)) {
             return Some((Symptom::NoAnswer, Cause::ClientError(why)));
         }
 
@@ -133,9 +133,4 @@ impl<'a> Model<'a> {
             _ => (Symptom::Starting, Cause::Unknown),
         })
     }
-}
-
-/// None for an error that the lab doesn't know.
-fn is_lasting_refusal(why: &str) -> Option<bool> {
-    find_client_error(why).map(|known| !known.may_pass)
 }

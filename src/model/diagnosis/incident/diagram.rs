@@ -551,7 +551,7 @@ impl Bar {
             ]
             .concat(),
             (LaneState::Paused, _) => vec!["paused".to_owned()],
-            (LaneState::Idle, _) => vec!["no writes".to_owned()],
+            (LaneState::Idle, _) => or("nothing acknowledged".to_owned(), &["none"]),
             (LaneState::Blocked, _) => timed("blocked"),
             (LaneState::Failing, _) => timed("failing"),
             (LaneState::Lost, SpanDetail::Writes(n)) => or(

@@ -85,7 +85,8 @@ pub enum LaneState {
     Down,
     Acknowledged,
     Paused,
-    /// No write has been acknowledged for seconds, although none has failed or is blocked, as while replab is suspended.
+    /// No write has been acknowledged for seconds, although none has failed or is blocked: commits are very slow, or
+    /// replab is suspended.
     Idle,
     Blocked,
     Failing,
@@ -121,7 +122,8 @@ pub enum LaneState {
     FreshReads,
     FewStaleReads,
     StaleReads,
-    /// A primary accepts writes, but one of its subscriptions is cut off or has stopped.
+    /// A primary accepts writes, but one of its subscriptions is cut off or has stopped. Or a standby is connected, but
+    /// gets no WAL.
     NotReceiving,
     RowsDiffer,
 }
@@ -353,6 +355,7 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
                 standby_state(model, node)
             }
         }
+        NodeState::Running if before != LaneState::Frozen && model.gives_no_answer(node) => LaneState::NoAnswer,
         NodeState::Created | NodeState::Running => {
             let stays = before == LaneState::Frozen || (before == LaneState::Absent && node.phase.is_none());
             if stays { before } else { LaneState::Starting }

@@ -1,4 +1,4 @@
-//! The lanes that only a sandbox's timeline has: the readers, the subscriptions of each primary, and the rows that the
+//! The lanes that only a sandbox's timeline has: the readers, the servers that receive nothing, and the rows that the
 //! primaries share. Their changes begin no incident.
 
 use crate::cluster::primaries::conflict_row::ConflictRow;
@@ -11,24 +11,24 @@ use crate::{Model, NodeName};
 impl IncidentLog {
     pub(super) fn follow_sandbox_lanes(&mut self, model: Model) {
         self.enter_sandbox_state(&LaneOwner::Readers, readers_state(model), None);
-        if model.group_name.is_none() {
-            return;
-        }
 
         let stopped: Vec<&SubscriptionStatus> = model
             .incoming_subscriptions()
             .filter(|status| has_stopped(status, model))
             .collect();
         for node in &model.nodes {
-            let (state, publisher) = match stopped[..] {
+            let owner = LaneOwner::Node(node.name.clone());
+            let looks_healthy = self.state_of(&owner) == LaneState::Standby;
+            let (state, source) = match stopped[..] {
                 [only] if only.subscriber == node.name => (LaneState::NotReceiving, Some(&only.publisher)),
                 [first, ..] if first.subscriber == node.name => (LaneState::NotReceiving, None),
+                _ if looks_healthy && model.gets_no_wal(node) => (LaneState::NotReceiving, node.upstream.as_ref()),
                 _ => (LaneState::Absent, None),
             };
-            self.enter_sandbox_state(&LaneOwner::Node(node.name.clone()), state, publisher);
+            self.enter_sandbox_state(&owner, state, source);
         }
 
-        if model.number == 0 {
+        if model.number == 0 && model.group_name.is_some() {
             self.enter_sandbox_state(&LaneOwner::Rows, rows_state(model), None);
         }
     }
@@ -61,6 +61,7 @@ fn readers_state(model: Model) -> LaneState {
 fn has_stopped(status: &SubscriptionStatus, model: Model) -> bool {
     match status.state {
         SubscriptionState::Unseen => false,
+        _ if model.lacks_tables(status) => true,
         SubscriptionState::Failing | SubscriptionState::Disabled | SubscriptionState::Missing => true,
         SubscriptionState::Streaming
         | SubscriptionState::Connected

@@ -53,7 +53,9 @@ impl Headline {
                 let brief = format!("{} primaries accept writes", primaries.len());
                 let text = format!("{} accept writes", joined(primaries, " and "));
                 let target = model.writer.plan.target.iter();
-                let with_clients = target.map(|node| format!("{text}; the clients are on {node}"));
+                let is_held_up = model.clients_state().is_held_up();
+                let verb = if is_held_up { "can't write to" } else { "are on" };
+                let with_clients = target.map(|node| format!("{text}; the clients {verb} {node}"));
                 Self::new(
                     "✖ SPLIT BRAIN:",
                     with_clients.chain([text.clone(), brief.clone()]),

@@ -62,7 +62,7 @@ impl Clients {
         match model.clients_state() {
             ClientsState::Writing => writing,
             ClientsState::Waiting => writing.stopped("waiting", '━', "┫", [theme.bad, theme.badge_bad]),
-            ClientsState::Refused => writing.stopped("refused", '╍', "✖", [theme.bad, theme.bad.bold()]),
+            ClientsState::Failing => writing.stopped("failing", '╍', "✖", [theme.bad, theme.bad.bold()]),
             ClientsState::Paused => writing.stopped("paused", '┄', "▷", [theme.dim, theme.badge]),
             ClientsState::Idle => writing.stopped("idle", '┄', "▷", [theme.dim, theme.badge]),
         }

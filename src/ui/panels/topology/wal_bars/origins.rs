@@ -80,6 +80,10 @@ impl Origin {
             return Self::without_bar(&[&format!("{} is {word}", status.publisher), word], Some(theme.warn));
         }
 
+        if to.lacks_tables(status) && is_arriving(status, to) && !to.shared.disclosure().hides_diagnosis {
+            return Self::without_bar(&["▲ lacks tables", "▲"], Some(theme.warn));
+        }
+
         let (labels, alarm) = describe(status, to, theme);
         Self {
             lag_us: status.lag_us,
