@@ -91,7 +91,7 @@ impl Group {
     /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen
     /// accepts no writes.
     pub fn split_brain_primaries(&self) -> Option<Vec<&NodeName>> {
-        let runs = |n: &&Node| n.is_running() && n.is_primary_now();
+        let runs = |n: &&Node| n.is_running() && (n.is_primary_now() || self.is_just_promoted(n));
         let all: Vec<&NodeName> = self
             .primary_node()
             .filter(runs)

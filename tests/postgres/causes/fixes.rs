@@ -81,6 +81,10 @@ async fn abandon_a_failover(harness: &mut Harness) {
     harness
         .until_true("the promotion", |model| model.primary == Some(name("s1")))
         .await;
+    // Without rows that only s1 has, the advice would be to keep p.
+    let before = harness.psql("s1", "SELECT count(*) FROM replab.writes").await;
+    let has_more = format!("SELECT count(*) > {before} + 10 FROM replab.writes");
+    harness.until_psql("s1", &has_more, "t").await;
     play(harness, run(&["shell s1 pg_ctl stop", "shell p pg_ctl start"])).await;
     harness
         .until_true("p", |model| model.node(&name("p")).unwrap().accepts_writes())
@@ -89,7 +93,10 @@ async fn abandon_a_failover(harness: &mut Harness) {
 
 async fn stopped_primary_is_not_started_beside_another(mut harness: Harness) {
     abandon_a_failover(&mut harness).await;
-    let diagnosis = until_cause(&mut harness, "s1", "shut-down").await;
+    // The lab only advises a command once it has counted the rows of both sides.
+    let has_command = |found: &Diagnosis| found.cause.word() == "shut-down" && found.lab_command.is_some();
+    let find = |lab: &Lab| findings(lab, "s1").into_iter().find(has_command);
+    let diagnosis = harness.until_lab("a command for s1", find).await;
     assert_eq!(diagnosis.fix, []);
     assert_eq!(diagnosis.lab_command, Some("stop p".parse().unwrap()));
     harness.close().await;

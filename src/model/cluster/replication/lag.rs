@@ -59,6 +59,13 @@ impl StandbyStatus {
 }
 
 impl Group {
+    /// Whether the lab has made this node its primary since its last sample, which still shows a standby.
+    pub fn is_just_promoted(&self, node: &Node) -> bool {
+        let is_unsampled =
+            |change: &PrimaryChange| change.new == node.name && node.sample_started_at() < Some(change.at);
+        node.is_standby() && node.is_responding() && self.last_promotion().is_some_and(is_unsampled)
+    }
+
     /// The second primary from which a standby gets its WAL, directly or through other standbys.
     pub(crate) fn rival_followed_by(&self, standby: &Node) -> Option<&Node> {
         let upstreams = std::iter::successors(self.upstream_of(standby), |node| self.upstream_of(node));
@@ -77,13 +84,6 @@ impl Model<'_> {
             .filter(|n| !self.is_just_promoted(n))
             .map(|n| self.lag_behind_primary(n))
             .collect()
-    }
-
-    /// Whether the lab has made this node its primary since its last sample, which still shows a standby.
-    pub fn is_just_promoted(self, node: &Node) -> bool {
-        let is_unsampled =
-            |change: &PrimaryChange| change.new == node.name && node.sample_started_at() < Some(change.at);
-        node.is_standby() && node.is_responding() && self.last_promotion().is_some_and(is_unsampled)
     }
 
     /// How far a standby of a rival is behind the lab's primary is unknown, however well it keeps up with that rival.

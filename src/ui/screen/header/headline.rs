@@ -53,8 +53,8 @@ impl Headline {
                 let brief = format!("{} primaries accept writes", primaries.len());
                 let text = format!("{} accept writes", joined(primaries, " and "));
                 let target = model.writer.plan.target.iter();
-                let is_held_up = model.clients_state().is_held_up();
-                let verb = if is_held_up { "can't write to" } else { "are on" };
+                let is_shut_out = model.clients_state().is_held_up() && model.commits_awaiting_standby().is_empty();
+                let verb = if is_shut_out { "can't write to" } else { "are on" };
                 let with_clients = target.map(|node| format!("{text}; the clients {verb} {node}"));
                 Self::new(
                     "✖ SPLIT BRAIN:",
