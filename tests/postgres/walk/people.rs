@@ -99,7 +99,7 @@ impl Walk {
             }
         }
 
-        // The first repetitions can't be told from quick presses.
+        // The first repetitions look the same as quick presses.
         if commands > 4 {
             self.fail(&format!("holding {key} has given {commands} commands"));
         }
