@@ -43,6 +43,7 @@ mod seats;
 mod share;
 #[path = "../tests/support/skip.rs"]
 mod skip;
+mod talk;
 mod testdb;
 mod transactions;
 mod watch;
@@ -52,7 +53,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 20] = [
+const BENCHES: [(&str, Run); 21] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -69,6 +70,7 @@ const BENCHES: [(&str, Run); 20] = [
     ("scrub", scrub::run),
     ("seats", seats::run),
     ("share", share::run),
+    ("talk", talk::run),
     ("testdb", testdb::run),
     ("transactions", transactions::run),
     ("watch", watch::run),

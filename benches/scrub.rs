@@ -110,7 +110,7 @@ fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, 
 }
 
 /// A real lab of a primary and two standbys that writes at this rate, recorded.
-fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
+pub fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
     let seconds = if bench.rounds(JUMPS) < JUMPS { 10 } else { 40 };
     let lesson = dir.join("busy.toml");
     let recording = dir.join(format!("{rate}.replab"));

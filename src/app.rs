@@ -15,12 +15,14 @@ use color_eyre::eyre::{Result, eyre};
 use futures_util::FutureExt as _;
 use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
+use lesson_file::FileFollower;
 use recorder::Recorder;
 use replab_drive::Context;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
 use replab_model::cluster::work::readers::ReaderPlan;
+use replab_model::lessons::script::Script;
 use replab_model::{LabStage, POSTGRES};
 use replab_pg::versions;
 use replab_relay::helper;
@@ -42,6 +44,7 @@ mod examiner;
 mod files;
 pub mod headless;
 mod lab_spec;
+mod lesson_file;
 pub mod page;
 mod panics;
 pub mod paths;
@@ -60,6 +63,7 @@ mod socket;
 mod socket_client;
 mod start_screen;
 mod terminal;
+pub mod text_screens;
 
 pub use socket::Reply;
 
@@ -148,6 +152,7 @@ async fn run(cli: Cli) -> Result<u8> {
             lesson,
             solution,
             seed,
+            from,
             autoplay,
             headless,
             reports,
@@ -157,6 +162,7 @@ async fn run(cli: Cli) -> Result<u8> {
             let mode = RunMode {
                 reports,
                 autoplay,
+                from,
                 keep,
                 ..RunMode::from_args(common, headless)
             };
@@ -176,12 +182,14 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Class {
             lessons,
             lecture,
+            from,
             autoplay,
             length,
             headless,
         } => {
             let mode = RunMode {
                 autoplay,
+                from,
                 ..RunMode::from_args(common, headless)
             };
             class::run(common, &lessons, lecture, length, &mode).await
@@ -204,7 +212,7 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         CliCommand::StudentCopy(args) => cmd::homework::write_student_copy(common, &args),
         CliCommand::Grade(args) => cmd::grade::run(common, &args),
-        CliCommand::Export(args) => export::run(common, &args),
+        CliCommand::Export(args) => export::run(common, &args).await,
         CliCommand::Price { standbys, topology } => {
             price::run(common, resolve_topology(topology.as_deref(), standbys)?).await
         }
@@ -303,6 +311,8 @@ fn is_interactive_terminal() -> bool {
 enum NextScreen {
     Nothing,
     Lesson(String),
+    /// The same lesson in a new lab, at the text with this number.
+    Reopen(usize),
     Start,
 }
 
@@ -318,10 +328,12 @@ async fn open_lab_then_start_screen(common: &GlobalOptions, spec: LabSpec, mode:
 
 /// Opens a lab, and then each next lesson that the user asks for.
 async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
+    let mut mode = mode.clone();
     loop {
-        let (code, next) = open_and_run_lab(common, spec, mode).await?;
+        let (code, next) = open_and_run_lab(common, spec, &mode).await?;
+        mode.from = None;
         let command_for_next = match &next {
-            NextScreen::Nothing => return Ok((code, next)),
+            NextScreen::Nothing | NextScreen::Reopen(_) => return Ok((code, next)),
             NextScreen::Lesson(lesson) => format!("replab {}", common.open_course()?.play_arguments(lesson)),
             NextScreen::Start => "replab".to_owned(),
         };
@@ -340,8 +352,29 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
     }
 }
 
-/// Runs one lab. A lesson that a student plays leaves a hand-in, if the environment asks for that.
+/// Runs one lab, and a new one whenever the lesson's file needs another cluster.
 async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
+    if let Some(from) = &mode.from
+        && let Some(script) = &spec.script
+    {
+        replab_scenario::step_to_start_at(script, from).map_err(|why| UsageError(format!("--from: {why}")))?;
+    }
+
+    let mut mode = mode.clone();
+    loop {
+        let file = spec.file.clone();
+        let outcome = run_lab_with_hand_in(common, spec, &mode).await?;
+        let (Some(file), (_, NextScreen::Reopen(text_number))) = (file, &outcome) else {
+            return Ok(outcome);
+        };
+        spec = LabSpec::lesson_edition(common, &file.path, file.edition)?;
+        mode.from = Some(text_number.to_string());
+        mode.agenda = None;
+    }
+}
+
+/// Runs one lab. A lesson that a student plays leaves a hand-in, if the environment asks for that.
+async fn run_lab_with_hand_in(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     // `--record` and `--hand-in` name a file of their own.
     let is_played_by_student = !mode.headless && matches!(spec.purpose, Purpose::Learning);
     let mut hand_in = None;
@@ -446,7 +479,12 @@ impl Launch<'_> {
             mut shutdown,
         } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
-        let lab_config = spec.to_lab_config(common, &info, major, !mode.headless);
+        let lab_config = spec.to_lab_config(common, &info, major, mode);
+        let can_reload = !mode.headless && lab_config.script.as_ref().is_some_and(Script::accepts_revision);
+        let file = match spec.file.clone() {
+            Some(file) if can_reload => Some(file.follow(common, major)),
+            _ => None,
+        };
         let seed = if let Purpose::Chaos(options) = &spec.purpose {
             Some(options.chaos.seed)
         } else {
@@ -500,7 +538,7 @@ impl Launch<'_> {
                 return Ok((code, NextScreen::Nothing));
             }
 
-            run_lab_on_screen(common, session, mode, notice, &mut shutdown).await
+            run_lab_on_screen(common, session, mode, notice, file, &mut shutdown).await
         };
 
         print::with_queued_output(
@@ -531,9 +569,10 @@ async fn run_lab_on_screen(
     mut session: LabSession,
     mode: &RunMode,
     notice: Option<(Tone, String)>,
+    file: Option<FileFollower>,
     shutdown: &mut ShutdownSignal,
 ) -> Result<LabOutcome> {
-    let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, shutdown).await;
+    let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, file, shutdown).await;
     let verified = headless::verify_for_reports(&mut session, mode).await;
     let report = Report::from_lab(&session.lab);
 
@@ -546,6 +585,7 @@ async fn run_lab_on_screen(
 
     Ok(match verified.and(quit)? {
         QuitMode::Next(lesson) => (exit::OK, NextScreen::Lesson(lesson)),
+        QuitMode::Reopen(text_number) => (exit::OK, NextScreen::Reopen(text_number)),
         QuitMode::Start => (exit::OK, NextScreen::Start),
         QuitMode::Destroy | QuitMode::Keep => (headless::exit_code(&report), NextScreen::Nothing),
     })

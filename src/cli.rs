@@ -54,6 +54,8 @@ pub enum CliCommand {
     /// Open the sandbox: a cluster to experiment with.
     Up(UpArgs),
     /// Play a lesson.
+    ///
+    /// A lesson from a file is reloaded whenever you save it.
     Play {
         /// A lesson number, name or file.
         lesson: String,
@@ -64,6 +66,9 @@ pub enum CliCommand {
         /// --headless, 1.
         #[arg(long, value_name = "N")]
         seed: Option<u64>,
+        /// Start at the text with this number, or at the chapter with this name. The earlier steps are run first.
+        #[arg(long, value_name = "TEXT", conflicts_with = "headless")]
+        from: Option<String>,
         /// Start in autoplay, which shows each text for its reading time. Questions still wait for an answer.
         #[arg(long, conflicts_with_all = ["headless", "hand_in"])]
         autoplay: bool,
@@ -89,6 +94,9 @@ pub enum CliCommand {
         /// Play the course's lecture. The built-in one explains how replication works, in 90 minutes.
         #[arg(long, conflicts_with = "lessons")]
         lecture: bool,
+        /// Start the first lesson at the text with this number, or at the chapter with this name.
+        #[arg(long, value_name = "TEXT", conflicts_with = "headless")]
+        from: Option<String>,
         /// Start each lesson in autoplay, and open the next one when it ends. Questions still wait for an answer.
         #[arg(long, conflicts_with = "headless")]
         autoplay: bool,
@@ -140,7 +148,7 @@ pub enum CliCommand {
         #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
         reports: Vec<PathBuf>,
     },
-    /// Export a recording as asciicast, SVG, HTML or a scenario.
+    /// Export a recording or a lesson: a page, slides and more.
     Export(ExportArgs),
     /// Inject random faults, and verify the data after each round.
     Chaos(ChaosArgs),

@@ -40,6 +40,8 @@ pub struct RunMode {
     pub headless: bool,
     /// Whether a lesson on the screen starts in autoplay.
     pub autoplay: bool,
+    /// The text or chapter at which a lesson on the screen starts, as `--from` takes it.
+    pub from: Option<String>,
     /// Leave the servers running at exit.
     pub keep: bool,
     /// Only the tables of `compare` are printed.

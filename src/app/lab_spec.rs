@@ -2,16 +2,19 @@
 //! serves.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::readers::ReaderPlan;
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{ScreenWait, Script};
 use replab_runtime::hash::{FNV_BASIS, fnv};
-use replab_scenario::{Edition, LoadError, Scenario};
+use replab_scenario::{Edition, LoadError, SHIPPED, Scenario};
 
 use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::cmd::{chaos, exam, testdb};
+use crate::app::headless::RunMode;
+use crate::app::lesson_file::LessonFile;
 use crate::app::progress;
 use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
@@ -23,6 +26,10 @@ pub(super) struct LabSpec {
     /// For a lesson whose steps depend on the PostgreSQL version: the script from each of these major versions on.
     pub by_version: BTreeMap<u32, Script>,
     pub script: Option<Script>,
+    /// None unless it is a lesson from a file.
+    pub file: Option<LessonFile>,
+    /// How long a text waits for its screen if nobody is reading it, at least.
+    pub screen_wait: ScreenWait,
     pub writer: WriterPlan,
     pub readers: Option<ReaderPlan>,
     pub purpose: Purpose,
@@ -52,6 +59,8 @@ impl LabSpec {
             topology,
             by_version: BTreeMap::new(),
             script: None,
+            file: None,
+            screen_wait: ScreenWait::None,
             writer: WriterPlan::default(),
             readers: None,
             purpose: Purpose::Learning,
@@ -94,8 +103,16 @@ impl LabSpec {
             return Err(LoadError::ReadOnly(scenario.script.name));
         }
 
+        let is_shipped = SHIPPED.iter().any(|(name, _)| *name == scenario.script.name);
+        let file = (!is_shipped).then(|| LessonFile {
+            path: scenario.script.name.clone(),
+            edition,
+            topology: scenario.topology.clone(),
+            writer: scenario.writer.clone(),
+        });
         Ok(Self {
             by_version: scenario.by_version.clone(),
+            file,
             ..Self::from_scenario(scenario)
         })
     }
@@ -132,24 +149,37 @@ impl LabSpec {
         Ok(Self::from_scenario(replab_scenario::parse(name, text)?))
     }
 
-    /// The lab's configuration, with the lesson's edition for this PostgreSQL major version. `interactive` is false for
-    /// a headless run.
-    pub(super) fn to_lab_config(
-        &self,
-        common: &GlobalOptions,
-        info: &RuntimeInfo,
-        major: u32,
-        interactive: bool,
-    ) -> LabConfig {
+    /// The lesson's edition for this PostgreSQL major version.
+    pub(super) fn script_for(&self, major: u32) -> Option<Script> {
         let edition = self
             .by_version
             .range(..=major)
             .next_back()
             .or(self.by_version.first_key_value());
-        let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned();
+        let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned()?;
+        shuffle_causes(&mut script);
+        Some(script)
+    }
+
+    /// The lab's configuration for this PostgreSQL major version.
+    pub(super) fn to_lab_config(
+        &self,
+        common: &GlobalOptions,
+        info: &RuntimeInfo,
+        major: u32,
+        mode: &RunMode,
+    ) -> LabConfig {
+        let mut script = self.script_for(major);
         if let Some(script) = &mut script {
-            script.interactive = interactive;
-            shuffle_causes(script);
+            script.interactive = !mode.headless;
+            script.has_presenter = script.interactive && mode.class.is_some() && !script.is_homework();
+
+            // A user can go back to the texts that a jump has passed, and a recording or an HTML report can be published.
+            let has_player = |report: &PathBuf| report.extension().is_some_and(|end| end.eq_ignore_ascii_case("html"));
+            let keeps_screens = script.interactive || common.record.is_some() || mode.reports.iter().any(has_player);
+            if keeps_screens {
+                script.screen_wait = self.screen_wait.max(ScreenWait::UpToDate);
+            }
         }
 
         LabConfig {

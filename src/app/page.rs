@@ -83,6 +83,11 @@ pub(super) fn render_player_fragment(
             capture.capture_frame_unless_paused(&lab);
             tick = Stamp(tick.0 + frame_ms * 1_000);
         }
+        if let Msg::Revise(revision) = &entry.msg
+            && lab.shared.lesson().is_some_and(|script| revision.fits(script))
+        {
+            capture.follow_revision(revision);
+        }
         entry.clone().apply_to(&mut lab);
         capture.handle_lab_change(&lab, || {
             as_seen_by_a_reader(before.clone(), entry.at, entry.msg.clone())

@@ -18,23 +18,29 @@ pub struct Playhead {
     playing: Option<(Instant, Stamp)>,
     /// An index into [`SPEEDS`].
     speed: usize,
+    /// The index in [`RecordingIndex::texts`] of the text at which it has been paused.
+    text: Option<usize>,
+    /// What the screen shows instead of the lab at the position: that text, or one that the lab's user went back to.
+    screen: Option<Lab>,
 }
 
 impl Playhead {
     /// Creates a playhead paused at `at`.
     pub fn paused_at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
-        let mut player = RecordingPlayer::default();
-        player.seek(index, source, at)?;
-        Ok(Self {
-            player,
+        let mut playhead = Self {
+            player: RecordingPlayer::default(),
             playing: None,
             speed: NORMAL_SPEED,
-        })
+            text: None,
+            screen: None,
+        };
+        playhead.move_player(index, source, at)?;
+        Ok(playhead)
     }
 
-    /// The lab's state at the current position.
+    /// The lab for the screen at the current position.
     pub fn lab(&self) -> &Lab {
-        &self.player.lab
+        self.screen.as_ref().unwrap_or(&self.player.lab)
     }
 
     pub fn is_playing(&self) -> bool {
@@ -53,8 +59,7 @@ impl Playhead {
         };
 
         let elapsed_us = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
-        self.player
-            .seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
+        self.move_player(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
         if self.player.position() >= index.last_message_at() {
             self.playing = None;
         }
@@ -73,7 +78,7 @@ impl Playhead {
             Seek::Play if self.is_playing() => self.playing = None,
             Seek::Play => {
                 if position >= index.last_message_at() {
-                    self.player.seek(index, source, Stamp(0))?;
+                    self.move_player(index, source, Stamp(0))?;
                 }
                 self.playing = Some((Instant::now(), self.player.position()));
             }
@@ -84,7 +89,9 @@ impl Playhead {
             Seek::Step => {
                 self.playing = None;
                 self.player.step_to_next_change(index, source)?;
+                self.move_player(index, source, self.player.position())?;
             }
+            Seek::Text { forward } => self.pause_at_adjacent_text(forward, index, source)?,
             Seek::Mark { forward } => {
                 let target = match index.adjacent_mark(position, forward) {
                     Some(mark) => mark.at,
@@ -110,8 +117,40 @@ impl Playhead {
     }
 
     fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
-        self.player.seek(index, source, to)?;
+        self.move_player(index, source, to)?;
         self.restart_clock();
+        Ok(())
+    }
+
+    fn move_player(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
+        self.player.seek(index, source, to)?;
+        self.text = None;
+        self.screen = self.player.earlier_screen(index, source)?;
+        Ok(())
+    }
+
+    fn pause_at_adjacent_text(
+        &mut self,
+        forward: bool,
+        index: &RecordingIndex,
+        source: &impl RecordingSource,
+    ) -> Result<(), String> {
+        let position = self.player.position();
+        let shown = self
+            .text
+            .or(index.texts.iter().rposition(|text| text.since <= position));
+        let wanted = match shown {
+            Some(shown) if forward => shown + 1,
+            Some(shown) => shown.saturating_sub(1),
+            None => 0,
+        };
+
+        self.playing = None;
+        if let Some(moment) = index.texts.get(wanted) {
+            self.player.seek(index, source, moment.at)?;
+            self.text = Some(wanted);
+            self.screen = Some(self.player.lab.snapshot_at_moment(moment));
+        }
         Ok(())
     }
 
@@ -143,6 +182,7 @@ pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, spee
         playing,
         speed,
         live,
+        has_texts: !index.texts.is_empty(),
         marks,
         last_mark_text,
     }

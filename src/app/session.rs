@@ -34,6 +34,7 @@ use crate::app::print;
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
 use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, open_requested_shell};
+use crate::app::text_screens::TextScreens;
 
 /// Capacity of the message queue; senders wait when it is full.
 const INBOX_CAPACITY: usize = 4_096;
@@ -76,6 +77,7 @@ pub struct Projector {
 #[derive(Debug)]
 pub struct LabSession {
     pub lab: Lab,
+    pub text_screens: TextScreens,
     /// State shared by all of the lab's tasks.
     pub context: Arc<Context>,
     inbox: mpsc::Receiver<Msg>,
@@ -145,6 +147,7 @@ impl LabSession {
 
         let mut session = Self {
             lab: Lab::default(),
+            text_screens: TextScreens::default(),
             context,
             inbox,
             started: Instant::now(),
@@ -234,7 +237,7 @@ impl LabSession {
             }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
             self.classroom
-                .publish_lab_updates(&self.lab, marks, &self.context.secrets());
+                .publish_lab_updates(&self.lab, &self.text_screens, marks, &self.context.secrets());
         }
     }
 
@@ -303,6 +306,9 @@ impl LabSession {
     fn apply_masked_message(&mut self, at: Stamp, msg: Msg) -> Option<Submitted> {
         // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
         let is_routine = msg.can_delay_redraw() && msg != Msg::Tick;
+        if let Msg::Play(_) = msg {
+            self.text_screens.copy(&self.lab);
+        }
         let applied = match &mut self.recorder {
             Some(recorder) => recorder.record_and_apply(&mut self.lab, at, msg),
             None => apply(&mut self.lab, at, msg, None),
@@ -312,6 +318,9 @@ impl LabSession {
             && let Some(recorder) = &mut self.recorder
         {
             recorder.replace_earlier_file();
+        }
+        if self.projector.is_some() {
+            self.text_screens.follow(&self.lab);
         }
         self.follow_update(applied.effects, is_routine);
         applied.submitted
@@ -424,6 +433,7 @@ impl LabSession {
             Effect::Watch(watch) => {
                 self.watch = watch.map(|(id, query)| replab_drive::spawn_watch(&self.context, id, query));
             }
+            Effect::ReadWatch(asked_at) => _ = self.context.watch_requests.send_replace(asked_at),
             Effect::CountTransactions(request) => {
                 let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::count_transactions_in_background(context, request));
@@ -545,6 +555,11 @@ impl LabSession {
             }
             SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
                 Ok(path) => {
+                    // Like a shell, a program with the servers' addresses may change the cluster unseen.
+                    let lesson = self.lab.shared.lesson();
+                    if lesson.is_some_and(|script| script.allows_detour() && !script.learner_acted) {
+                        self.handle_message(Msg::ShellOpened);
+                    }
                     let entries = self.lab.shared.journal.entries_since(0);
                     let journal = entries
                         .map(|entry| print::journal_line(entry).trim_end().to_owned())

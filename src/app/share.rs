@@ -9,7 +9,7 @@ use broadcast::Broadcast;
 pub(super) use pair::JoinedClass;
 use pair::PairReporter;
 use replab_model::cluster::command::Command;
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Revision, Script};
 use replab_model::{Lab, escape_control_chars, lock_ignoring_poison};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
@@ -19,6 +19,7 @@ use replab_ui::class::ClassStatus;
 use replab_ui::next_lesson::NextLesson;
 use server::ShareServer;
 
+use crate::app::text_screens::TextScreens;
 use crate::cli::GlobalOptions;
 
 mod audience;
@@ -108,14 +109,20 @@ impl Classroom {
     }
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
-    pub fn publish_lab_updates(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
+    pub fn publish_lab_updates(&self, lab: &Lab, screens: &TextScreens, marks: &[Mark], secrets: &[&Secret]) {
         self.sync_pair(lab);
 
         let state = &mut *lock_ignoring_poison(&self.0);
         if let Some((server, broadcast)) = &mut state.presenter {
             lock_ignoring_poison(&state.audience).sync_with_lab(lab);
-            broadcast.send_event_if_due(lab, marks, secrets, server);
+            broadcast.send_event_if_due(lab, screens, marks, secrets, server);
         }
+    }
+
+    /// Keeps the votes with their questions. `script` is the lesson after the revision.
+    pub fn follow_revision(&self, revision: &Revision, script: &Script) {
+        let state = lock_ignoring_poison(&self.0);
+        lock_ignoring_poison(&state.audience).follow_revision(revision, script);
     }
 
     /// Reports this pair's progress in the lesson to the teacher's list, if it has changed.

@@ -1,17 +1,20 @@
 //! The event loops (keys, messages and frames) of the start menu, a running lab and a replay.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::{Msg, Playback};
+use replab_model::lessons::script::Script;
 use replab_model::{Lab, LabStage, Stamp};
 use replab_observe::idle::IDLE_INTERVAL;
 use replab_recording::RecordingIndex;
 use replab_recording::keyframes::RecordingSource;
 use replab_scenario::course::Course;
+use replab_scenario::revision_between;
 use replab_ui::View;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{self, Intent, KeyInput, QuitMode, Seek};
@@ -27,6 +30,7 @@ use self::idle::IdleTimer;
 use self::screen::Screen;
 use crate::app::cmd::homework::describe_attempt_rule;
 use crate::app::headless::RunMode;
+use crate::app::lesson_file::{FileFollower, Saved};
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
 use crate::app::recorder::Recorder;
@@ -120,6 +124,7 @@ pub(super) async fn show_lab_until_quit(
     mode: &RunMode,
     session: &mut LabSession,
     notice: Option<(Tone, String)>,
+    mut file: Option<FileFollower>,
     shutdown: &mut ShutdownSignal,
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
@@ -154,6 +159,7 @@ pub(super) async fn show_lab_until_quit(
         _ => None,
     };
     let mut must_start_autoplay = mode.autoplay;
+    let mut start_point = mode.from.as_deref();
     // The offer to resume states the rule itself.
     let mut must_state_rule = live.screen.view.attempt_rule.is_some() && bookmark_to_offer.is_none();
 
@@ -171,6 +177,9 @@ pub(super) async fn show_lab_until_quit(
         }
         // The earlier bookmark stays until the learner has decided.
         if bookmark_to_offer.is_none() && !live.is_offering_to_resume() {
+            if let Some(from) = start_point.take() {
+                live.start_at(from);
+            }
             live.save_progress(&mut progress, &course);
             if std::mem::take(&mut must_start_autoplay) {
                 live.session.handle_message(Msg::Play(Playback::Auto));
@@ -185,20 +194,14 @@ pub(super) async fn show_lab_until_quit(
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
         if Instant::now() >= next_frame_at {
-            if let Some(script) = live.session.lab.shared.lesson() {
-                let planned = live.session.classroom.planned_lesson_after(script, &course);
-                live.screen.view.next_lesson = match planned {
-                    Some(planned) => planned,
-                    None if progress.has_another_cause => NextLesson::AnotherCause,
-                    None => next_in_course.clone(),
-                };
-            }
+            live.update_next_lesson(&course, &progress, &next_in_course);
             live.draw()?;
             drawn_at = Instant::now();
             next_frame_at = drawn_at + live.time_until_next_frame();
         }
 
         let overlay = live.screen.view.overlay_name();
+        let can_reload = live.session.lab.shared.lesson().is_some_and(Script::accepts_revision);
         let input = match live.session.sync_overlay_take_remote_key(overlay) {
             Some(input) => input,
             None => tokio::select! {
@@ -212,6 +215,11 @@ pub(super) async fn show_lab_until_quit(
                     live.session.handle_message(Msg::Tick);
                     continue;
                 }
+                Some(saved) = async { file.as_mut()?.next_save().await }, if can_reload => {
+                    live.reload(saved);
+                    next_frame_at = drawn_at + MIN_FRAME_INTERVAL;
+                    continue;
+                }
                 () = sleep_until(next_frame_at) => continue,
                 input = live.screen.next_input_or_shutdown(shutdown) => input?,
             },
@@ -222,6 +230,14 @@ pub(super) async fn show_lab_until_quit(
         if let Some(quit_mode) = live.handle_key(input)? {
             return Ok(quit_mode);
         }
+    }
+}
+
+/// The lab as it is on the screen: live, at an earlier text, or at a moment of its recording.
+fn shown_lab<'a>(session: &'a LabSession, past: Option<&'a Playhead>) -> Cow<'a, Lab> {
+    match past {
+        Some(playhead) => Cow::Borrowed(playhead.lab()),
+        None => session.text_screens.shown(&session.lab),
     }
 }
 
@@ -239,6 +255,41 @@ impl LiveScreen<'_> {
         let windows = self.screen.view.windows.iter();
         let mut questions = windows.filter_map(|window| (&**window as &dyn Any).downcast_ref::<ConfirmWindow>());
         questions.any(|window| matches!(window.question, Confirmation::Resume(_)))
+    }
+
+    fn update_next_lesson(&mut self, course: &Course, progress: &ProgressTracker, next_in_course: &NextLesson) {
+        let Some(script) = self.session.lab.shared.lesson() else {
+            return;
+        };
+        self.screen.view.next_lesson = match self.session.classroom.planned_lesson_after(script, course) {
+            Some(planned) => planned,
+            None if progress.has_another_cause => NextLesson::AnotherCause,
+            None => next_in_course.clone(),
+        };
+    }
+
+    /// `from` was validated, but the lesson may have other texts on this version of PostgreSQL.
+    fn start_at(&mut self, from: &str) {
+        let Some(script) = &self.session.lab.shared.script else {
+            return;
+        };
+        match replab_scenario::step_to_start_at(script, from) {
+            Ok(step) => self.session.handle_message(Msg::Play(Playback::StartAt(step))),
+            Err(why) => self.screen.view.show_toast(Tone::Warn, why),
+        }
+    }
+
+    fn reload(&mut self, saved: Saved) {
+        self.screen.view.file_error = saved.as_ref().err().cloned();
+        let Ok(saved) = saved else { return };
+        let playing = self.session.lab.shared.lesson();
+        let Some(revision) = playing.and_then(|playing| revision_between(playing, &saved.script, saved.needs_new_lab))
+        else {
+            return;
+        };
+
+        self.session.classroom.follow_revision(&revision, &saved.script);
+        self.session.handle_message(Msg::Revise(Box::new(revision)));
     }
 
     fn save_progress(&mut self, progress: &mut ProgressTracker, course: &Course) {
@@ -279,8 +330,7 @@ impl LiveScreen<'_> {
             .map(str::to_owned);
         view.sync_with_sandbox(&self.session.lab);
         self.advance_playback();
-        self.screen
-            .draw_lab(self.past.as_ref().map_or(&self.session.lab, Playhead::lab))
+        self.screen.draw_lab(&shown_lab(self.session, self.past.as_ref()))
     }
 
     /// The time until the next frame, unless a notable message or a key arrives.
@@ -295,8 +345,10 @@ impl LiveScreen<'_> {
 
     /// Handles a key. Returns how the user quits, if they do.
     fn handle_key(&mut self, input: KeyInput) -> Result<Option<QuitMode>> {
-        let lab = self.past.as_ref().map_or(&self.session.lab, Playhead::lab);
-        match self.screen.handle_key(lab, input)? {
+        let intent = self
+            .screen
+            .handle_key(&shown_lab(self.session, self.past.as_ref()), input)?;
+        match intent {
             Some(Intent::Command(command)) => _ = self.session.submit(command, CommandOrigin::User),
             Some(Intent::Resume(bookmark)) => self.session.handle_message(Msg::Resume(bookmark)),
             Some(Intent::Play(key)) => self.session.handle_message(Msg::Play(key)),
@@ -306,7 +358,7 @@ impl LiveScreen<'_> {
             Some(Intent::Shell(node)) => {
                 self.screen
                     .shells
-                    .enter(&self.session.context.id, node, lab, &mut self.screen.view);
+                    .enter(&self.session.context.id, node, &self.session.lab, &mut self.screen.view);
             }
             Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
             Some(Intent::Quit(quit_mode)) => return Ok(Some(quit_mode)),
@@ -400,8 +452,15 @@ pub(super) async fn show_recording(
     let mut screen = Screen::enter(common)?;
     screen.view.keep_latest_incidents(end);
     let mut playhead = Playhead::paused_at(index, source, Stamp(0)).map_err(unreadable_recording_error)?;
+    // A headless run didn't stop at its texts, so nobody could read them.
+    let is_for_reader = end.shared.lesson().is_none_or(|script| script.interactive);
+    let start = if is_for_reader || index.texts.is_empty() {
+        Seek::Play
+    } else {
+        Seek::Text { forward: true }
+    };
     playhead
-        .apply_playback_control(Seek::Play, index, source)
+        .apply_playback_control(start, index, source)
         .map_err(unreadable_recording_error)?;
     if let Some(warning) = index.warning() {
         screen.view.show_toast(Tone::Bad, warning);

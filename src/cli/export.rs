@@ -9,9 +9,9 @@ use super::values::{parse_columns_and_rows, parse_recording_position};
 
 /// The arguments of `replab export`.
 #[derive(Args, Clone, Debug)]
-#[command(group = clap::ArgGroup::new("form").required(true).multiple(true).args(["cast", "svg", "page", "scenario"]))]
 pub struct ExportArgs {
-    /// A file, or the number or name of a lesson with a built-in recording; default: the latest recording.
+    /// A recording, or the number or name of a lesson with a built-in one; default: the latest recording. A lesson's .toml
+    /// file is played first, and becomes a page unless you choose another format.
     pub recording: Option<String>,
     /// Write an asciicast for asciinema; by default next to the recording, - for standard output.
     #[arg(long, value_name = "OUT.cast", num_args = 0..=1)]
@@ -22,6 +22,9 @@ pub struct ExportArgs {
     /// Write a self-contained HTML page with the playback, the lesson's texts and its questions.
     #[arg(long, value_name = "OUT.html", num_args = 0..=1)]
     pub page: Option<Option<PathBuf>>,
+    /// Write one SVG picture for each of the lesson's texts into this folder.
+    #[arg(long, value_name = "DIR", num_args = 0..=1)]
+    pub slides: Option<Option<PathBuf>>,
     /// The screen at this moment as SVG, e.g. 01:03 or 12.5s; repeatable.
     #[arg(long, value_name = "AT", value_parser = parse_recording_position)]
     pub svg: Vec<Stamp>,
@@ -37,4 +40,12 @@ pub struct ExportArgs {
     /// Columns and rows of the screen: by default 100x30, or 80x30 for a page.
     #[arg(long, value_name = "COLSxROWS", value_parser = parse_columns_and_rows)]
     pub size: Option<(u16, u16)>,
+}
+
+impl ExportArgs {
+    /// Whether any output is asked for.
+    pub fn has_format(&self) -> bool {
+        let has_file = self.cast.is_some() || self.page.is_some() || self.scenario.is_some();
+        has_file || self.slides.is_some() || !self.svg.is_empty()
+    }
 }

@@ -5,6 +5,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
 use replab_model::cluster::command::all_command_specs;
+use replab_scenario::course::has_toml_extension;
 
 use crate::cli::Cli;
 
@@ -64,15 +65,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
         &[
             (
                 "class",
-                &[
-                    COURSE,
-                    CONSENT,
-                    SELECT,
-                    START,
-                    SCREEN,
-                    OUTPUT,
-                    &["share", "join", "read-only"],
-                ],
+                &[COURSE, CONSENT, SELECT, START, SCREEN, OUTPUT, SESSION, &["read-only"]],
             ),
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
@@ -88,7 +81,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ),
             ("student-copy", &[COURSE, QUIET]),
             ("grade", &[COURSE, OUTPUT]),
-            ("export", &[&["quiet", "theme"]]),
+            ("export", &[CONSENT, SELECT, START, &["quiet", "theme"]]),
             ("new", &[QUIET]),
             ("check", &[COURSE, CONSENT, OUTPUT]),
             ("schema", &[]),
@@ -117,6 +110,13 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
         ("list", _) if args.get_flag("recordings") => (name, &[&["json"]]),
         ("list", _) if args.get_flag("progress") => (name, &[COURSE, &["json"]]),
+        ("export", _)
+            if !args
+                .get_one::<String>("recording")
+                .is_some_and(|name| has_toml_extension(name)) =>
+        {
+            (name, &[&["theme"]])
+        }
         ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
         ("image", _) => ("image list", &[&["json"]]),
         _ => (name, *listed),

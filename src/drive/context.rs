@@ -12,7 +12,7 @@ use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample}
 use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::vocabulary::error_report::ErrorReport;
 use replab_model::vocabulary::passwords;
-use replab_model::{NodeName, OpId, lock_ignoring_poison};
+use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
 use replab_observe::inspect::Controls;
@@ -71,6 +71,8 @@ pub struct Context {
     pub(super) consoles: Mutex<Consoles>,
     /// The connections of each `watch` after its first reading, until the model continues it.
     pub(super) new_watches: Mutex<BTreeMap<OpId, Readers>>,
+    /// The time of the model's last request to read the watched query at once.
+    pub watch_requests: tokio::sync::watch::Sender<Stamp>,
     /// The comparison that is in progress, or not cleaned up yet.
     pub(super) comparison: Mutex<Option<(ComparisonSubject, BenchTarget)>>,
     pub(super) trace_generation: TraceGeneration,
@@ -115,6 +117,7 @@ impl Context {
             subscriptions: Subscriptions::default(),
             consoles: Mutex::default(),
             new_watches: Mutex::default(),
+            watch_requests: tokio::sync::watch::Sender::default(),
             comparison: Mutex::default(),
             trace_generation: TraceGeneration::default(),
             patroni: Mutex::default(),

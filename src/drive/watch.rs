@@ -8,9 +8,10 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer};
-use replab_model::{NodeName, OpId, lock_ignoring_poison};
+use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_pg::overload;
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
@@ -21,6 +22,8 @@ use crate::{ActionResult, Context, Failure, Operation};
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The time between rounds while every round brings a change. It is longer, because each change is recorded.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two rounds. The model repeats its request for as long as a server is logging in.
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
 /// The pause after the query failed on a server: each failure is a line in its log.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 /// A loaded machine is slow to open a session.
@@ -115,6 +118,11 @@ impl Reader {
         self.session.is_some()
     }
 
+    /// Whether the model has a result that was read since this time, or knows that the server refuses the query.
+    fn is_current(&self, since: Instant) -> bool {
+        self.read_at >= Some(since) || matches!(self.reported, Some(Err(Some(_))))
+    }
+
     /// The answer for the model, if the outcome has changed. It has an age, so it must be sent at once.
     fn take_change(&mut self) -> Option<WatchAnswer> {
         if self.latest == self.reported {
@@ -206,14 +214,21 @@ pub fn spawn_watch(lab: &Arc<Context>, id: OpId, query: String) -> DropGuard {
     let readers = new_watches.remove(&id).unwrap_or_default();
 
     let stop = lab.shutdown.child_token();
-    let rounds = read_in_rounds(Arc::clone(lab), id, query, readers);
+    let rounds = read_in_rounds(Arc::clone(lab), id, query, readers, lab.watch_requests.subscribe());
     tokio::spawn(stop.clone().run_until_cancelled_owned(rounds));
     stop.drop_guard()
 }
 
-/// Reads all nodes again and again, and reports the changes.
-async fn read_in_rounds(lab: Arc<Context>, id: OpId, query: String, mut readers: Readers) {
+/// Reads all nodes again and again, and reports the changes. A request starts a round at once, and is answered after it.
+async fn read_in_rounds(
+    lab: Arc<Context>,
+    id: OpId,
+    query: String,
+    mut readers: Readers,
+    mut requests: watch::Receiver<Stamp>,
+) {
     let mut is_busy = false;
+    let mut request = None;
     loop {
         let began = Instant::now();
         let changes = read_round(&lab, &mut readers, &query).await;
@@ -221,11 +236,20 @@ async fn read_in_rounds(lab: Arc<Context>, id: OpId, query: String, mut readers:
         if is_changed {
             lab.send_to_model(Msg::Watched(id, changes)).await;
         }
+        if let Some(asked_at) = request {
+            let current = readers.iter().filter(|(_, reader)| reader.is_current(began));
+            let nodes = current.map(|(node, _)| node.clone()).collect();
+            lab.send_to_model(Msg::WatchRead(asked_at, nodes)).await;
+        }
 
         // A slow query keeps the servers busy half of the time at most.
         let min_interval = began.elapsed() * 2;
         let interval = if is_changed && is_busy { BUSY_INTERVAL } else { INTERVAL };
-        sleep_until(began + interval.max(min_interval)).await;
+        sleep_until(began + min_interval.max(MIN_INTERVAL)).await;
+        request = tokio::select! {
+            () = sleep_until(began + interval) => None,
+            Ok(()) = requests.changed() => Some(*requests.borrow_and_update()),
+        };
         is_busy = is_changed;
     }
 }

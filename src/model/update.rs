@@ -11,7 +11,7 @@ use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
 use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, readers, write_results};
 use crate::cluster::{fault_log, wording};
-use crate::commands::routing::{request_command, require_target};
+use crate::commands::routing::{request_command, require_target, resolve_primary};
 use crate::commands::{admit, member, requests, trace};
 use crate::diagnosis::incident;
 use crate::lessons::playing;
@@ -46,6 +46,12 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
     lab.shared.decisions = recorded.map_or_else(Decisions::default, Decisions::following);
     lab.advance_clock(at);
     lab.shared.record_writes_of_commands();
+    // A revision renumbers the scores, so it comes before they are compared.
+    if let Msg::Revise(revision) = &msg
+        && let Some(script) = lab.shared.lesson_mut()
+    {
+        script.revise(revision, at);
+    }
     let scores_before = follow::scores_of(lab);
     let rate = MessageRate::of(&msg);
 
@@ -74,7 +80,8 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
-        Msg::Slept(_) => Vec::new(),
+        Msg::WatchRead(asked_at, read) => playing::on_watch_read(lab, asked_at, &read),
+        Msg::Revise(_) | Msg::Slept(_) => Vec::new(),
         Msg::ShellOpened => {
             lab.shared.record_other_writer();
             playing::on_shell_opened(lab)
@@ -202,6 +209,8 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
 /// Starts a command, or logs why it is refused.
 fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submitted, Vec<Effect>) {
     let is_from_exam = lab.shared.is_from_exam(origin);
+    let resolved = resolve_primary(lab.first_group(), &command);
+    let command = resolved.clone().unwrap_or(command);
     let undo = command.inverse(lab.first_group());
     let is_from_learner = origin != CommandOrigin::Lab && !is_from_exam;
     let allowed = if is_from_learner {
@@ -209,7 +218,7 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
     } else {
         Ok(())
     };
-    let verdict = allowed.and_then(|()| require_target(lab, &command));
+    let verdict = allowed.and(resolved).and_then(|command| require_target(lab, &command));
     let allowed = decide_refusal(&mut lab.shared.decisions, verdict);
 
     let (answer, mut effects) = match allowed.and_then(|()| request_command(lab, command.clone(), origin)) {
@@ -331,6 +340,8 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Resume(_)
+        | Msg::Revise(_)
+        | Msg::WatchRead(..)
         | Msg::Queried(..)
         | Msg::Slept(_)
         | Msg::ShellOpened

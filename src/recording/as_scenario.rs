@@ -1,18 +1,32 @@
-//! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them,
-//! and the verdict.
+//! Converts the user's actions in a recorded lab to the draft of a lesson.
+//!
+//! `transcript` collects the commands, each with what the screen showed before the next one (`facts`). This file turns
+//! them into steps: a command, a wait for whatever changed on the screen, and a text to fill in.
 
-use replab_model::cluster::command::{Command, CommandOrigin};
-use replab_model::cluster::messages::{LabConfig, Msg, Playback};
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{Lab, LabStage, OpId, Stamp};
+use std::collections::BTreeMap;
+
+use replab_model::NodeName;
+use replab_model::cluster::command::{Command, Sql, WorkloadCommand};
 use replab_scenario::draft::{Draft, DraftStep};
 
+use self::facts::{Fact, Role, shown_seconds};
+use self::transcript::{Action, Transcript};
 use crate::{Entry, Header};
+
+mod facts;
+mod transcript;
 
 /// The step limit, below that of scenarios in general.
 const MAX_STEPS: usize = 950;
-/// Shorter pauses are not worth a step.
-const PAUSE_MIN_MS: u64 = 50;
+/// A state that has lasted this long was seen. A shorter one may only be a transition.
+const SEEN_MS: u64 = 1_000;
+/// A text waits ten seconds for its conditions, so an effect that took longer than this gets a `wait`.
+const QUICK_MS: u64 = 3_000;
+/// A `wait` gets three times what the effect took, rounded up to a multiple of this.
+const WAIT_UNIT_MS: u64 = 30_000;
+
+const OPENING: &str = "# The cluster\n\nTODO: introduce your example.\n";
+const PLACEHOLDER: &str = "TODO: explain what the class sees here.";
 
 /// A recording as a scenario.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,15 +40,9 @@ pub struct ExtractedScenario {
 
 /// Builds the scenario; the error says why there is none.
 pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) -> Result<ExtractedScenario, String> {
-    let mut transcript = Transcript::default();
-    for entry in recorded {
-        transcript.apply(entry);
-    }
-
-    transcript.finish();
+    let transcript = Transcript::of(recorded);
     let opening = transcript.opening.ok_or("this recording is empty")?;
-    let mut entries = transcript.entries;
-    if !entries.iter().any(|entry| matches!(entry, DraftStep::Do { .. })) {
+    if transcript.actions.is_empty() {
         return Err(match opening.script {
             Some(script) => format!(
                 "nothing was done by hand in this recording; it only contains the lesson {}",
@@ -44,18 +52,32 @@ pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) 
         });
     }
 
-    let truncated = entries.len() > MAX_STEPS;
-    entries.truncate(MAX_STEPS);
-
-    // If the recording has no verdict at its end, the new one must at least not be broken.
-    let last_step = entries.iter().rfind(|entry| !matches!(entry, DraftStep::Pause(_)));
-    if !matches!(last_step, Some(DraftStep::Expect(_))) {
-        entries.push(DraftStep::Do {
-            commands: vec![Command::VERIFY],
-            together: false,
-            may_fail: false,
-        });
-        entries.push(DraftStep::Expect("verdict != broken".to_owned()));
+    let mut writer = StepWriter {
+        steps: vec![DraftStep::Say(OPENING.to_owned())],
+        states: transcript
+            .first_facts
+            .into_iter()
+            .map(|fact| (fact.subject, fact.state))
+            .collect(),
+        blocked_s: BTreeMap::new(),
+        running: Vec::new(),
+    };
+    if let Some(readers) = &opening.readers {
+        writer
+            .steps
+            .push(command_step(WorkloadCommand::Readers(Some(readers.clone())).into()));
+    }
+    let truncated = !writer.add_actions(&transcript.actions);
+    if transcript
+        .actions
+        .last()
+        .is_some_and(|action| action.command != Command::VERIFY)
+        || truncated
+    {
+        writer.steps.push(command_step(Command::VERIFY));
+        if !truncated {
+            writer.steps.extend(transcript.final_checks);
+        }
     }
 
     let draft = Draft {
@@ -63,7 +85,7 @@ pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) 
         summary: format!("What was done by hand in lab {}", header.lab),
         topology: opening.topology,
         writer: opening.writer,
-        entries,
+        entries: writer.steps,
         command_within_ms: None,
     };
 
@@ -74,129 +96,167 @@ pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) 
     })
 }
 
-/// Commands that were issued while the previous one was still in progress.
-#[derive(Default)]
-struct CommandBatch {
-    commands: Vec<Command>,
-    ops: Vec<OpId>,
-    failed: bool,
-    /// When the last of them finished; None while one is in progress.
-    ended: Option<Stamp>,
+fn command_step(command: Command) -> DraftStep {
+    DraftStep::Do {
+        commands: vec![command],
+        together: false,
+        may_fail: false,
+    }
 }
 
-/// Replays a recording and collects the user's commands.
-#[derive(Default)]
-struct Transcript {
-    lab: Lab,
-    opening: Option<LabConfig>,
-    entries: Vec<DraftStep>,
-    batch: Option<CommandBatch>,
-    /// Since when no command has run; None before the lab is up.
-    idle_since: Option<Stamp>,
+fn wait_step(condition: String, took_ms: u64) -> DraftStep {
+    DraftStep::Wait {
+        condition,
+        within_ms: (took_ms * 3).max(1).next_multiple_of(WAIT_UNIT_MS),
+    }
 }
 
-impl Transcript {
-    fn apply(&mut self, entry: Entry) {
-        if let Msg::Open(opening) = &entry.msg {
-            self.opening = Some((**opening).clone());
-        }
+struct StepWriter<'a> {
+    steps: Vec<DraftStep>,
+    /// The state of each subject that the steps have reached so far.
+    states: BTreeMap<String, String>,
+    /// For how many seconds the steps have waited with blocked commits, for each group that has some.
+    blocked_s: BTreeMap<String, u64>,
+    /// The statements that are running in the background, with their sessions.
+    running: Vec<(&'a Action, NodeName)>,
+}
 
-        let at = entry.at;
-        let command = match &entry.msg {
-            Msg::Command(command, CommandOrigin::User | CommandOrigin::External(_)) => Some(command.clone()),
-            // A jump in a lesson creates a new cluster.
-            Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart) if !self.lab.shared.is_resetting() => {
-                Some(Command::RESET)
+impl<'a> StepWriter<'a> {
+    /// Returns whether all of them fit.
+    fn add_actions(&mut self, mut actions: &'a [Action]) -> bool {
+        while let Some(first) = actions.first() {
+            if self.steps.len() >= MAX_STEPS {
+                return false;
             }
-            _ => None,
+
+            let count = if let Some(sql) = first.blocked_sql() {
+                self.add_background_sql(first, sql);
+                1
+            } else {
+                self.add_overlapping_commands(actions)
+            };
+            self.add_effects(&actions[count - 1]);
+            actions = &actions[count..];
+        }
+        true
+    }
+
+    fn add_background_sql(&mut self, action: &'a Action, sql: &Sql) {
+        let new_session = || format!("blocked{}", self.count_background_steps() + 1).parse().ok();
+        let session = sql.session.clone().or_else(new_session);
+        self.running.extend(session.clone().map(|name| (action, name)));
+        self.steps
+            .push(DraftStep::BackgroundSql(Sql { session, ..sql.clone() }));
+    }
+
+    fn count_background_steps(&self) -> usize {
+        let is_background = |step: &&DraftStep| matches!(step, DraftStep::BackgroundSql(_));
+        self.steps.iter().filter(is_background).count()
+    }
+
+    /// Adds the first command, together with those that were given before it had finished. Returns their number.
+    fn add_overlapping_commands(&mut self, actions: &[Action]) -> usize {
+        let is_complete = |count: &usize| {
+            let until = actions[count - 1].watched_until;
+            actions[..*count].iter().all(|action| action.has_ended_by(until))
         };
-        let first_op_id = self.lab.shared.next_op;
-        let is_accepted = match entry.apply_to(&mut self.lab).submitted {
-            Some(answer) => answer.is_ok(),
-            // A student's copy may refuse a jump.
-            None => self.lab.shared.next_op > first_op_id,
-        };
-
-        if let Some(command) = command.filter(|_| is_accepted) {
-            if self.batch.as_ref().is_some_and(|batch| batch.ended.is_some()) {
-                self.close_batch();
-            }
-            self.add_command(at, command, first_op_id);
-        }
-
-        self.record_finished(at);
-        if self.idle_since.is_none() && self.lab.shared.stage == LabStage::Live {
-            self.idle_since = Some(at);
-        }
-    }
-
-    /// Adds a command to the batch, with the operations that it has started from `first_op_id` on.
-    fn add_command(&mut self, at: Stamp, command: Command, first_op_id: u64) {
-        if self.batch.is_none() {
-            self.add_pause_until(at);
-        }
-
-        let batch = self.batch.get_or_insert_default();
-        batch.commands.push(command);
-        batch.ops.extend((first_op_id..self.lab.shared.next_op).map(OpId));
-    }
-
-    fn add_pause_until(&mut self, at: Stamp) {
-        let pause = self.idle_since.map_or(0, |since| at.ms_since(since));
-        if pause >= PAUSE_MIN_MS {
-            self.entries.push(DraftStep::Pause(pause));
-        }
-    }
-
-    /// Adds the last commands, and the time for which the user then watched their effect.
-    fn finish(&mut self) {
-        let is_idle = self.batch.as_ref().is_some_and(|batch| batch.ended.is_some());
-        self.close_batch();
-        if is_idle {
-            self.add_pause_until(self.lab.shared.now);
-        }
-    }
-
-    /// Records when the batch's operations finished, and whether one failed.
-    fn record_finished(&mut self, at: Stamp) {
-        let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else {
-            return;
-        };
-
-        let shared = &self.lab.shared;
-        let has_failed = |id: &OpId| matches!(shared.finished_ops.get(id), Some(Some(_)));
-        batch.failed |= batch.ops.iter().any(has_failed);
-        if !batch.ops.iter().any(|id| shared.ops.contains_key(id)) {
-            batch.ended = Some(at);
-        }
-    }
-
-    /// Makes a step of the batch. After a `verify`, another step expects the same verdict.
-    fn close_batch(&mut self) {
-        let Some(batch) = self.batch.take() else { return };
+        let count = (1..=actions.len()).find(is_complete).unwrap_or(actions.len());
+        let batch = &actions[..count];
 
         // A command that was still in progress at the end may wait for something that never came.
-        let may_fail = batch.failed || batch.ended.is_none();
-        self.idle_since = batch.ended.or(self.idle_since);
-        let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
-        let together = batch.commands.len() > 1;
-        self.entries.push(DraftStep::Do {
-            commands: batch.commands,
-            together,
-            may_fail,
+        let has_failed = |action: &Action| action.has_failed || action.ended.is_none();
+        let has_unchecked_error = count > 1 && batch.iter().any(|action| action.sqlstate.is_some());
+        self.steps.push(DraftStep::Do {
+            commands: batch.iter().map(|action| action.command.clone()).collect(),
+            together: count > 1,
+            may_fail: has_unchecked_error || batch.iter().any(has_failed),
         });
-
-        if verified && let Some(found) = &self.lab.first_group().verification {
-            self.entries
-                .push(DraftStep::Expect(verdict_expectation(&found.verdict)));
+        if let [
+            Action {
+                sqlstate: Some(code), ..
+            },
+        ] = batch
+        {
+            self.steps.push(DraftStep::Expect(format!("sqlstate = {code}")));
         }
+        self.steps
+            .extend(batch.iter().flat_map(|action| action.checks.iter().cloned()));
+        count
     }
-}
 
-fn verdict_expectation(verdict: &Verdict) -> String {
-    match verdict {
-        // What could not be known then may be known in another run.
-        Verdict::Unknown(_) => "verdict != broken".to_owned(),
-        Verdict::Sound | Verdict::Broken(_) => format!("verdict = {}", verdict.word()),
+    /// Adds the waits for what had changed when the user moved on, and a text if they had time to look at it.
+    fn add_effects(&mut self, action: &Action) {
+        let until = action.watched_until;
+        for (_, session) in self
+            .running
+            .extract_if(.., |(blocked, _)| blocked.has_returned_by(until))
+        {
+            self.steps.push(wait_step(format!("session({session}) != running"), 0));
+        }
+
+        let idle_since = match action.ended {
+            Some(ended) if action.blocked_sql().is_none() => ended,
+            _ => action.at,
+        };
+        let was_watched = until.ms_since(idle_since) >= SEEN_MS;
+
+        let mut changed: Vec<&Fact> = Vec::new();
+        let mut holds = Vec::new();
+        for (fact, since) in &action.facts {
+            let is_seen = was_watched && until.ms_since(*since) >= SEEN_MS / 2;
+            let is_new = self.states.get(&fact.subject) != Some(&fact.state);
+            let is_still_blocking = fact.role == Role::Blocked && action.blocked_sql().is_some();
+            if !(is_new || is_still_blocking) || (fact.role == Role::State && !is_seen) {
+                continue;
+            }
+
+            self.states.insert(fact.subject.clone(), fact.state.clone());
+            changed.push(fact);
+            let took_ms = since.ms_since(idle_since);
+            if fact.role == Role::Blocked {
+                // The oldest commit may have been waiting since an earlier command.
+                let earlier_s = if is_new {
+                    0
+                } else {
+                    self.blocked_s.get(&fact.subject).copied().unwrap_or(0)
+                };
+                let began = if action.blocked_sql().is_some() {
+                    action.at
+                } else {
+                    *since
+                };
+                let seconds = earlier_s + shown_seconds(until.ms_since(began) + 500);
+                self.blocked_s.insert(fact.subject.clone(), seconds);
+                self.steps.push(wait_step(
+                    format!("{} >= {seconds}s", fact.subject),
+                    took_ms + seconds * 1_000,
+                ));
+            }
+            for condition in fact.conditions.iter().cloned() {
+                if fact.role == Role::State && took_ms < QUICK_MS {
+                    holds.push(condition);
+                } else {
+                    self.steps.push(wait_step(condition, took_ms));
+                }
+            }
+        }
+
+        let heading = match (&action.heading, changed.first()) {
+            (Some(heading), _) => heading.clone(),
+            (None, Some(fact)) => fact.heading.clone(),
+            (None, None) if action.sqlstate.is_some() => "PostgreSQL refuses the statement".to_owned(),
+            (None, None) if action.command.sql().is_some() => return,
+            (None, None) => format!("After `{}`", action.command.without_free_text()),
+        };
+        if was_watched || action.heading.is_some() {
+            // The user's own rows matter most.
+            let panels = changed.iter().filter_map(|fact| fact.panel);
+            let at = panels.min_by_key(|panel| *panel != "rows");
+            self.steps.push(DraftStep::Observe {
+                text: format!("# {heading}\n\n{PLACEHOLDER}\n"),
+                holds,
+                at: at.into_iter().map(str::to_owned).collect(),
+            });
+        }
     }
 }

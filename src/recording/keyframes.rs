@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt as _;
 
 use flate2::Compression;
 use replab_model::cluster::journal::Actor;
+use replab_model::lessons::script::TextMoment;
 use replab_model::{Lab, LabStage, Shared, Stamp};
 
 use crate::reader::decode_member;
@@ -73,6 +74,8 @@ pub struct RecordingIndex {
     pub valid_len: usize,
     /// Positions to jump to, oldest first.
     pub marks: Vec<Mark>,
+    /// The lesson's texts as they followed each other. Empty while the lab is running.
+    pub texts: Vec<TextMoment>,
     pub chunks: Vec<ChunkLocation>,
     keyframes: Vec<Keyframe>,
     /// How often every other keyframe was dropped.
@@ -115,6 +118,10 @@ impl RecordingIndex {
 
         index.valid_len = reader.offset();
         index.drifted_at = lab.shared.drifted_at;
+        // After a rebuild, the same text appears again.
+        let moments = lab.shared.lesson().map_or(&[][..], |script| &script.text_moments);
+        let repetitions = moments.chunk_by(|a, b| a.step == b.step);
+        index.texts = repetitions.filter_map(<[_]>::last).copied().collect();
         Ok((index, lab))
     }
 
@@ -270,6 +277,8 @@ pub struct RecordingPlayer {
     next_chunk: usize,
     /// What is left of the current chunk, last message first.
     rest: Vec<Entry>,
+    /// Where the lab was at the text that its user has gone back to.
+    earlier: Option<Box<Self>>,
 }
 
 impl RecordingPlayer {
@@ -296,6 +305,22 @@ impl RecordingPlayer {
         self.lab.advance_clock(to);
         self.at = to;
         Ok(())
+    }
+
+    /// What the lab's screen showed, if its user had gone back to an earlier text.
+    pub fn earlier_screen(
+        &mut self,
+        index: &RecordingIndex,
+        source: &dyn RecordingSource,
+    ) -> Result<Option<Lab>, String> {
+        let script = self.lab.shared.script.as_ref();
+        let Some(moment) = script.and_then(|script| script.moment_of_text(script.reread?)) else {
+            return Ok(None);
+        };
+
+        let earlier = self.earlier.get_or_insert_default();
+        earlier.seek(index, source, moment.at)?;
+        Ok(Some(self.lab.with_earlier_screen(earlier.lab.clone())))
     }
 
     /// Advances to the next message that changes more than the clock and the charts; false if there is none.

@@ -191,6 +191,8 @@ impl RecordingChunk {
                 script.name = self.home.hide(&script.name).into_owned();
             }
             self.text.extend(serde_json::to_vec(&(at, Msg::Open(config)))?);
+        } else if let Msg::Revise(_) = msg {
+            self.text.extend(serde_json::to_vec(&(at, msg))?);
         } else {
             let line = serde_json::to_string(&(at, msg))?;
             self.text.extend(self.home.hide(&line).as_bytes());

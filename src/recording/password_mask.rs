@@ -46,6 +46,10 @@ impl PasswordMask {
     pub fn mask(&mut self, msg: &mut Msg) -> bool {
         match msg {
             Msg::Open(config) => self.open(config),
+            Msg::Revise(revision) => {
+                self.learn_lesson(&json!(revision));
+                false
+            }
             Msg::Command(command, _) => self.mask_command(command),
             _ if has_free_text(msg) => {
                 let mut value = json!(msg);

@@ -29,8 +29,12 @@ pub fn without_passwords(bytes: Vec<u8>) -> Vec<u8> {
 pub fn without_notes(bytes: &[u8]) -> Vec<u8> {
     rewrite_lines(bytes, |line, format| {
         change_message(line, format, |msg| {
-            let Msg::Open(config) = msg else { return false };
-            for step in config.script.iter_mut().flat_map(|script| &mut script.steps) {
+            let steps = match msg {
+                Msg::Open(config) => config.script.as_mut().map(|script| &mut script.steps),
+                Msg::Revise(revision) => Some(&mut revision.steps),
+                _ => return false,
+            };
+            for step in steps.into_iter().flatten() {
                 step.note = None;
             }
             true

@@ -25,13 +25,29 @@ pub(crate) fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -
         reader.error(key, "this needs patroni = true");
     }
 
-    if cluster.has("node") {
-        if let Some(key) = cluster.key_span("standbys") {
-            reader.error(key, "use either standbys = N or [[cluster.node]], not both");
-        }
-    } else if let Some(key) = ["clients", "distance", "subscription"]
-        .iter()
-        .find_map(|field| cluster.key_span(field))
+    let mut shapes = ["node", "masters", "standbys"]
+        .into_iter()
+        .filter(|field| cluster.has(field));
+    if let (Some(first), Some(second)) = (shapes.next(), shapes.next()) {
+        let spelled = |field| {
+            if field == "node" {
+                "[[cluster.node]]".to_owned()
+            } else {
+                format!("{field} = N")
+            }
+        };
+        let why = format!("use either {} or {}, not both", spelled(second), spelled(first));
+        reader.error(cluster.key_span(second).unwrap_or(0..0), why);
+    }
+    if !cluster.has("masters")
+        && let Some(key) = cluster.key_span("standbys_each")
+    {
+        reader.error(key, "this needs masters = N; with one primary, write standbys = N");
+    }
+    if !cluster.has("node")
+        && let Some(key) = ["clients", "distance", "subscription"]
+            .iter()
+            .find_map(|field| cluster.key_span(field))
     {
         reader.error(
             key,
@@ -39,9 +55,14 @@ pub(crate) fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -
         );
     }
 
-    let topology = match cluster.number("standbys") {
-        None if cluster.has("node") => read_explicit_topology(reader, &cluster),
-        standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(MAX_STANDBYS)),
+    // A number that is out of range was reported by `check_shape`.
+    let topology = match (cluster.number("masters"), cluster.number("standbys")) {
+        (Some(masters), _) => {
+            let standbys_each = cluster.number("standbys_each").unwrap_or(0).min(3);
+            Topology::with_primaries(masters.clamp(2, 4) as usize, standbys_each as usize)
+        }
+        (None, None) if cluster.has("node") => read_explicit_topology(reader, &cluster),
+        (None, standbys) => Topology::primary_with_standbys(standbys.unwrap_or(2).min(MAX_STANDBYS)),
     };
 
     let archive = cluster
@@ -58,7 +79,16 @@ pub(crate) fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -
 }
 
 fn read_patroni_plan(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> PatroniPlan {
-    let other_fields = ["standbys", "node", "archive", "clients", "distance", "subscription"];
+    let other_fields = [
+        "standbys",
+        "masters",
+        "standbys_each",
+        "node",
+        "archive",
+        "clients",
+        "distance",
+        "subscription",
+    ];
     if let Some(key) = other_fields.iter().find_map(|field| cluster.key_span(field)) {
         reader.error(
             key,

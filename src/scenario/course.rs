@@ -292,7 +292,7 @@ fn file_names_in(dir: &Path) -> impl Iterator<Item = String> + use<> {
     entries.filter_map(|entry| entry.file_name().into_string().ok())
 }
 
-pub(super) fn has_toml_extension(name: &str) -> bool {
+pub fn has_toml_extension(name: &str) -> bool {
     Path::new(name)
         .extension()
         .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use replab_model::NodeName;
-use replab_model::cluster::command::{Command, Rate};
+use replab_model::cluster::command::{Command, Rate, Sql};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::{Distance, NodePlan, Subscription, Topology};
+use replab_model::vocabulary::text::joined;
+use replab_model::vocabulary::units::{TIMES, format_exact};
 
 use crate::{Severity, check, settings};
 
@@ -13,6 +15,14 @@ use crate::{Severity, check, settings};
 pub enum DraftStep {
     /// Narration.
     Say(String),
+    /// Narration about an effect, with the conditions that must hold and what it highlights.
+    Observe {
+        text: String,
+        holds: Vec<String>,
+        at: Vec<String>,
+    },
+    /// SQL in its session, which later steps don't wait for.
+    BackgroundSql(Sql),
     /// A pause in milliseconds.
     Pause(u64),
     Do {
@@ -118,15 +128,17 @@ impl Draft {
             cluster_fields.push_str(&format!("patroni = true\netcd = {}\n", plan.etcd_members));
             cluster_fields.push_str(if plan.haproxy { "haproxy = true\n" } else { "" });
         }
+        let shorthand = cluster_shorthand(&self.topology);
+        cluster_fields.extend(shorthand.clone());
         if !cluster_fields.is_empty() {
             text.push_str(&format!("[cluster]\n{cluster_fields}\n"));
         }
 
-        if self.topology.patroni.is_none() {
+        if self.topology.patroni.is_none() && shorthand.is_none() {
             text.extend(self.topology.nodes.iter().map(node_toml));
+            text.extend(self.topology.distances.iter().map(distance_toml));
+            text.extend(self.topology.subscriptions.iter().map(subscription_toml));
         }
-        text.extend(self.topology.distances.iter().map(distance_toml));
-        text.extend(self.topology.subscriptions.iter().map(subscription_toml));
 
         let settings = self
             .topology
@@ -142,6 +154,26 @@ impl Draft {
 
         text + &writer_toml(&self.writer)
     }
+}
+
+/// The fields that describe the nodes without listing them, if they are those of `--standbys` or `--masters`.
+fn cluster_shorthand(topology: &Topology) -> Option<String> {
+    let masters = topology.groups().len().max(1);
+    let standbys = (topology.nodes.len() / masters).checked_sub(1)?;
+    let (usual, fields) = match (masters, standbys) {
+        (1, _) => (
+            Topology::primary_with_standbys(standbys as u32),
+            format!("standbys = {standbys}\n"),
+        ),
+        (2..=4, 0) => (Topology::with_primaries(masters, 0), format!("masters = {masters}\n")),
+        (2..=4, 1..=3) => (
+            Topology::with_primaries(masters, standbys),
+            format!("masters = {masters}\nstandbys_each = {standbys}\n"),
+        ),
+        _ => return None,
+    };
+    let is_usual = usual.nodes == topology.nodes && usual.subscriptions == topology.subscriptions;
+    (is_usual && topology.patroni.is_none()).then_some(fields)
 }
 
 fn node_toml(plan: &NodePlan) -> String {
@@ -191,6 +223,23 @@ fn writer_toml(plan: &WriterPlan) -> String {
 fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
     let body = match entry {
         DraftStep::Say(text) => format!("say = {}", quote_toml_string(text)),
+        DraftStep::Observe { text, holds, at } => {
+            format!(
+                "observe = {}{}{}",
+                quote_toml_string(text),
+                list_field("holds", holds),
+                list_field("at", at)
+            )
+        }
+        DraftStep::BackgroundSql(Sql { node, session, text }) => {
+            let session = session
+                .as_ref()
+                .map_or_default(|name| format!("\nsession = \"{name}\""));
+            format!(
+                "sql = {}\non = \"{node}\"{session}\nbackground = true",
+                quote_toml_string(text)
+            )
+        }
         DraftStep::Pause(ms) => format!("pause = \"{ms}ms\""),
         DraftStep::Do {
             commands,
@@ -207,11 +256,23 @@ fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
             )
         }
         DraftStep::Wait { condition, within_ms } => {
-            format!("wait = {}\nwithin = \"{within_ms}ms\"", quote_toml_string(condition))
+            let within = format_exact(within_ms * 1_000, TIMES);
+            format!("wait = {}\nwithin = \"{within}\"", quote_toml_string(condition))
         }
         DraftStep::Expect(condition) => format!("expect = {}", quote_toml_string(condition)),
     };
     format!("[[step]]\n{body}\n\n")
+}
+
+/// A further line of a step; empty if there are no values.
+fn list_field(name: &str, values: &[String]) -> String {
+    if values.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\n{name} = [{}]",
+        joined(values.iter().map(|value| quote_toml_string(value)), ", ")
+    )
 }
 
 fn format_commands(commands: &[Command]) -> String {
@@ -229,7 +290,8 @@ fn format_commands(commands: &[Command]) -> String {
 
 fn describe(entry: &DraftStep) -> String {
     match entry {
-        DraftStep::Say(text) | DraftStep::Expect(text) => text.clone(),
+        DraftStep::Say(text) | DraftStep::Observe { text, .. } | DraftStep::Expect(text) => text.clone(),
+        DraftStep::BackgroundSql(sql) => sql.to_string(),
         DraftStep::Pause(ms) => format!("pause {ms}ms"),
         DraftStep::Do { commands, .. } => commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
         DraftStep::Wait { condition, .. } => condition.clone(),

@@ -324,6 +324,16 @@ pub(crate) static CLUSTER: TableSchema = TableSchema {
             "the number of standbys (s1, s2, ...) that follow the primary, p",
         ),
         optional_field(
+            "masters",
+            FieldKind::Integer(2, 4),
+            "instead of standbys: the number of primaries (a, b, ...) that replicate to each other",
+        ),
+        optional_field(
+            "standbys_each",
+            FieldKind::Integer(0, 3),
+            "with masters: the number of standbys for each primary; default: 0",
+        ),
+        optional_field(
             "node",
             FieldKind::Tables(&NODE),
             "instead of standbys: the individual nodes, upstream first",

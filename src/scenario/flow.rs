@@ -14,6 +14,7 @@ use dry_run::DryRun;
 use replab_model::NodeName;
 use replab_model::cluster::command::{Command, Sql, closest_spelling};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::commands::routing::SEVERAL_PRIMARIES;
 use replab_model::lessons::condition::Condition;
 use replab_model::lessons::script::{Experiment, FaultTest, Feedback, HighlightTarget, SCREEN_PARTS, Step, StepKind};
 
@@ -144,7 +145,17 @@ impl FlowChecker<'_, '_> {
 
     /// Whether the lab has a node of this name, or had one earlier in the lesson.
     fn has_ever_had_node(&self, name: &str) -> bool {
-        self.run.all_nodes.iter().any(|known| known.as_str() == name)
+        self.is_primary_alias(name) || self.run.all_nodes.iter().any(|known| known.as_str() == name)
+    }
+
+    /// Whether it is the word `primary`, in a lab where that names one node.
+    fn is_primary_alias(&self, name: &str) -> bool {
+        name == NodeName::PRIMARY_ALIAS && self.run.lab.group_count() == 1
+    }
+
+    /// Whether the lab has a node of this name now.
+    fn has_node(&self, name: &NodeName) -> bool {
+        self.is_primary_alias(name.as_str()) || self.run.node_names().any(|known| known == name)
     }
 
     /// Checks the nodes that a text highlights or shows a metric of. If a node has the name of a part of the screen, the
@@ -383,7 +394,7 @@ impl FlowChecker<'_, '_> {
     fn check_session_node(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
-            Some(at) if at != node && self.run.is_certainly_running(at) && !closed => {
+            Some(at) if at != node && !node.is_primary_alias() && self.run.is_certainly_running(at) && !closed => {
                 self.reader
                     .error(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
@@ -451,7 +462,9 @@ impl FlowChecker<'_, '_> {
         let name_span = self.reader.span_of_word_within(span, node);
         let names: Vec<&str> = self.run.node_names().map(NodeName::as_str).collect();
         let list = names.join(", ");
-        let message = if self.has_ever_had_node(node) {
+        let message = if node == NodeName::PRIMARY_ALIAS {
+            SEVERAL_PRIMARIES.to_owned()
+        } else if self.has_ever_had_node(node) {
             format!("there is no longer a node {node}; the nodes are {list}")
         } else {
             let advice = advise_on_unknown_node(node, names.into_iter());
@@ -463,7 +476,7 @@ impl FlowChecker<'_, '_> {
     /// Reports a node that doesn't exist now. A step that `may_fail` may name a node that was removed.
     fn check_node_exists(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
         let gone = may_fail && self.run.all_nodes.contains(node);
-        if !gone && !self.run.node_names().any(|name| name == node) {
+        if !gone && !self.has_node(node) {
             self.report_unknown_node(node.as_str(), span);
         }
     }
@@ -476,7 +489,7 @@ impl FlowChecker<'_, '_> {
         for node in &names {
             self.check_node_exists(node, span, may_fail);
         }
-        if !names.iter().all(|node| self.run.node_names().any(|name| name == node)) {
+        if !names.iter().all(|node| self.has_node(node)) {
             // A step that may fail can name a removed node without being wrong.
             self.knows_state &= may_fail;
             return;
@@ -501,7 +514,8 @@ impl FlowChecker<'_, '_> {
             );
         } else if self.knows_state
             && !may_fail
-            && let Some(why) = likely_failures::explain_command(command, &self.run)
+            && let Some(command) = self.run.resolve_primary(command)
+            && let Some(why) = likely_failures::explain_command(&command, &self.run)
         {
             self.reader.warning(span.clone(), why);
         }

@@ -26,9 +26,11 @@ pub mod markdown;
 pub mod recipes;
 pub mod regular_file;
 pub mod released;
+mod revision;
 mod schema;
 pub mod settings;
 mod spanned;
+mod start_point;
 mod steps;
 mod student_copy;
 mod syntax_errors;
@@ -38,8 +40,10 @@ pub mod vars;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
+pub use revision::revision_between;
 pub use schema::lesson_json_schema;
 pub use settings::is_setting_allowed;
+pub use start_point::step_to_start_at;
 pub use student_copy::StudentCopy;
 
 /// A lesson, ready to open a lab with.

@@ -488,7 +488,9 @@ impl StepParser<'_, '_> {
 
         let session = self.parse_session_name();
         // The outer None means that `on` is missing, and the inner one that it is invalid.
-        let node = self.expanded_text("on").map(|text| Some(self.reader.parse(text)?.0));
+        let node = self
+            .expanded_text("on")
+            .map(|text| Some(self.reader.parse_node(text)?.0));
         let background = table.flag("background");
         if background && !table.has("session") {
             let why = "background SQL needs a session, so that it can be checked later";

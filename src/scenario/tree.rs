@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use replab_model::NodeName;
 use replab_model::escape_control_chars;
 use replab_model::vocabulary::text::{clip_chars, is_terminal_control_char};
 use toml::de::{DeTable, DeValue};
@@ -184,11 +185,21 @@ impl<'a> FileReader<'a> {
     }
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
-    pub(crate) fn parse<T: FromStr<Err: ToString>>(
+    pub(crate) fn parse<T: FromStr<Err: ToString>>(&mut self, text: SpannedText) -> Option<(T, Span)> {
+        self.parse_with(text, T::from_str)
+    }
+
+    /// Parses a reference to an existing node, which may be `primary`.
+    pub(crate) fn parse_node(&mut self, text: SpannedText) -> Option<(NodeName, Span)> {
+        self.parse_with(text, NodeName::parse_reference)
+    }
+
+    fn parse_with<T, E: ToString>(
         &mut self,
         SpannedText { text, span }: SpannedText,
+        parse: impl Fn(&str) -> Result<T, E>,
     ) -> Option<(T, Span)> {
-        match text.parse::<T>() {
+        match parse(&text) {
             Ok(value) => Some((value, span)),
             Err(why) => {
                 self.error(span, why.to_string());

@@ -1,12 +1,13 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
 use replab_model::cluster::journal::Tone;
+use replab_model::cluster::messages::Playback;
 use replab_model::{Lab, LabStage, Model};
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
 use crate::input::bindings::next_steps::node_for_keys;
 use crate::input::bindings::{actions, binding_for};
-use crate::input::keys::{Intent, Key, KeyInput, QuitMode};
+use crate::input::keys::{Intent, Key, KeyInput, QuitMode, Seek};
 use crate::panels::{journal, topology};
 use crate::past;
 use crate::screen::layout;
@@ -84,39 +85,56 @@ impl View {
     }
 
     fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
-        let Some(live) = self.past.as_ref().map(|past| past.live) else {
-            return self.apply_input(lab, input);
-        };
-
         let key = match input {
             KeyInput::Key(key) if self.windows.is_empty() => Some(key),
             _ => None,
         };
-        if let Some(key) = key
-            && let Some(seek) = past::seek_for_key(key, live)
-        {
-            self.toast = None;
-            return Some(Intent::Seek(seek));
+        let is_rereading = lab.shared.script.as_ref().is_some_and(|script| script.reread.is_some());
+        match &self.past {
+            Some(past) if let Some(seek) = key.and_then(|key| past::seek_for_key(key, past)) => self.seek(lab, seek),
+            Some(past) if past.live => self.navigate_past(lab, input, key, "viewing the past: t returns to now"),
+            Some(_) => self.navigate_past(lab, input, key, "a recording can't be changed"),
+            None if is_rereading && key == Some(Key::Esc) && !self.zoom && !self.large => {
+                self.toast = None;
+                Some(Intent::Play(Playback::Present))
+            }
+            None if is_rereading => self.navigate_past(lab, input, key, "viewing the past: Esc returns to now"),
+            None => self.apply_input(lab, input),
         }
+    }
 
+    /// As in a running lesson, a long text is read to its end before the next one.
+    fn seek(&mut self, lab: &Lab, seek: Seek) -> Option<Intent> {
+        self.toast = None;
+        if seek == (Seek::Text { forward: true })
+            && let Some(line) = layout::next_lesson_page_start(lab, self)
+        {
+            self.scroll.insert(Panel::Lesson, line);
+            return None;
+        }
+        Some(Intent::Seek(seek))
+    }
+
+    /// Handles an input while the screen isn't live, or refuses it for this reason. `key` is the input, if it is a key
+    /// that no window takes.
+    fn navigate_past(&mut self, lab: &Lab, input: KeyInput, key: Option<Key>, why: &str) -> Option<Intent> {
         // Refuse action keys before consulting the model: being in the past is the main reason.
         let is_action = key
             .and_then(binding_for)
             .is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
-        let intent = if is_action { None } else { self.apply_input(lab, input) };
-        let needs_present = matches!(
-            intent,
-            Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_))
-        );
-        if is_action || needs_present {
-            let why = if live {
-                "viewing the past: t returns to now"
-            } else {
-                "a recording can't be changed"
-            };
+        let is_earlier_text = self.past.is_none();
+        let opens_console = is_earlier_text && matches!(key, Some(Key::Char('i' | ':')));
+        let is_answer = is_earlier_text
+            && key.is_some_and(|key| actions::lesson_playback_for_key(lab.first_group(), key).is_some());
+        if (is_action && !is_answer) || opens_console {
             return self.show_refusal(why);
         }
-        intent
+
+        match self.apply_input(lab, input) {
+            Some(Intent::Command(_) | Intent::Shell(_)) => self.show_refusal(why),
+            Some(Intent::Play(_) | Intent::Share(_)) if !is_earlier_text => self.show_refusal(why),
+            intent => intent,
+        }
     }
 
     /// Handles an input without regard to whether the past is shown.
@@ -219,7 +237,7 @@ impl View {
         let key = self.translate_page_key(lab, key);
         // Any key closes the agenda, and only one that continues has no other effect.
         let has_closed_agenda = lab.shared.stage == LabStage::Live && self.agenda.take().is_some();
-        if has_closed_agenda && matches!(key, Key::Char(' ' | '.') | Key::Enter) {
+        if has_closed_agenda && matches!(key, Key::Char(' ') | Key::Enter) {
             return None;
         }
 

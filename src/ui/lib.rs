@@ -50,10 +50,10 @@ pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
 
 /// Draws a lab into a buffer of the view's own size, for use without a terminal.
 pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
-    render_at_size(lab, view, view.size)
+    render_and_report(lab, view).0
 }
 
-/// What a screen of the view's size fails to show, for the tests of lessons.
+/// What a screen of the view's size fails to show.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Omissions {
     /// The panels that have dropped essential lines.
@@ -64,30 +64,28 @@ pub struct Omissions {
 
 /// Like [`render_to_buffer`], but also says what is missing.
 pub fn render_and_report(lab: &Lab, view: &View) -> (Buffer, Omissions) {
-    let mut buf = Buffer::empty(Rect::new(0, 0, view.size.0, view.size.1));
-    let mut omissions = Omissions::default();
-    draw_with_screen_setup(&mut buf, view, |buf| omissions = draw(buf, lab, view));
-    (buf, omissions)
+    render_at_size(lab, view, view.size)
 }
 
 /// Both pictures of a page in one buffer: that of the view's size, and below it that for phones.
 pub fn render_page_frame(lab: &Lab, view: &View) -> Buffer {
     let mut frame = render_to_buffer(lab, view);
-    let mut narrow = render_at_size(lab, view, NARROW_PAGE);
+    let (mut narrow, _) = render_at_size(lab, view, NARROW_PAGE);
     narrow.area.y = frame.area.bottom();
     frame.merge(&narrow);
     frame
 }
 
-fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
+fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> (Buffer, Omissions) {
     let whole = Rect::new(0, 0, width, height);
     let mut buf = Buffer::empty(Rect {
         height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()),
         ..whole
     });
-    draw_with_screen_setup(&mut buf, view, |buf| _ = draw(buf, lab, view));
+    let mut omissions = Omissions::default();
+    draw_with_screen_setup(&mut buf, view, |buf| omissions = draw(buf, lab, view));
     buf.resize(whole);
-    buf
+    (buf, omissions)
 }
 
 /// Shared by all screens: the background, the smallest size, and last passes for terminals with few glyphs or colours.
@@ -147,7 +145,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
 
         summary::render(buf, screen.summary, &status.situation, status.subject, lab, view);
         suggestions::render(buf, screen.suggestion, model, view);
-        highlight::draw_highlights(buf, &marked, &screen, &view.theme);
+        highlight::draw_highlights(buf, &marked, &screen, view);
         if model.shared.engine_down.is_some() {
             buf.set_style(screen.body, view.theme.base);
             plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));

@@ -74,7 +74,7 @@ pub(super) fn draw_time_bar(buf: &mut Buffer, area: Rect, past: &Past, theme: &T
 }
 
 pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
-    let all = PAST.iter().map(|row| match row.seek {
+    let all = seek_bindings(past.has_texts).map(|row| match row.seek {
         Seek::Play if past.playing => widgets::key_hint(row.keys[0], "pause", theme),
         Seek::Leave if !past.live => widgets::key_hint(row.keys[0], "leave", theme),
         _ => widgets::key_hint(row.keys[0], row.label, theme),
@@ -102,8 +102,7 @@ const fn seek_binding(keys: &'static [Key], label: &'static str, help: &'static 
     }
 }
 
-/// All rows, in the order of the hint line.
-pub(super) const PAST: &[SeekBinding] = &[
+const PAST: &[SeekBinding] = &[
     seek_binding(
         &[C('t'), Key::Esc],
         "back to now",
@@ -144,11 +143,40 @@ pub(super) const PAST: &[SeekBinding] = &[
     seek_binding(&[Key::PageDown], "minute fwd", "a minute forward", Seek::By(60)),
 ];
 
+/// In the recording of a lesson, these rows have the keys of the running lesson. A presenter's remote also sends `.` and
+/// Esc, which must do no harm.
+const FOR_TEXTS: &[SeekBinding] = &[
+    seek_binding(
+        &[C(' '), Key::PageDown],
+        "next text",
+        "to the next text, and pause there",
+        Seek::Text { forward: true },
+    ),
+    seek_binding(
+        &[Key::Backspace, Key::PageUp],
+        "back",
+        "to the previous text",
+        Seek::Text { forward: false },
+    ),
+    seek_binding(&[C('A')], "play", "play or pause", Seek::Play),
+    seek_binding(&[C('q'), C('t')], "leave", "close the recording", Seek::Leave),
+];
+
+/// The rows that apply, in the order of the hint line.
+pub(super) fn seek_bindings(has_texts: bool) -> impl Iterator<Item = &'static SeekBinding> {
+    let own = if has_texts { FOR_TEXTS } else { &[] };
+    let is_replaced = move |row: &SeekBinding| {
+        let shares_key = |other: &SeekBinding| other.keys.iter().any(|key| row.keys.contains(key));
+        own.iter().any(shares_key) || (has_texts && row.seek == Seek::Step)
+    };
+    own.iter().chain(PAST.iter().filter(move |row| !is_replaced(row)))
+}
+
 /// These open windows whose purpose is to run commands, which is impossible in the past.
 const ACTION_WINDOW_KEYS: [Key; 3] = [C('F'), C('i'), C(':')];
 
 /// The keys of a row of the main table that work in the past as usual; none if the row runs a command.
-pub(super) fn usable_keys(binding: &KeyBinding, lab_is_running: bool) -> Vec<Key> {
+pub(super) fn usable_keys(binding: &KeyBinding, past: &Past) -> Vec<Key> {
     let is_read_only = match binding.handler {
         KeyHandler::Navigate(_) => true,
         KeyHandler::Send(_) => matches!(binding.group, KeyCategory::Navigation | KeyCategory::Lab),
@@ -164,22 +192,26 @@ pub(super) fn usable_keys(binding: &KeyBinding, lab_is_running: bool) -> Vec<Key
         return Vec::new();
     }
 
-    let is_usable = |key: &Key| !ACTION_WINDOW_KEYS.contains(key) && seek_for_key(*key, lab_is_running).is_none();
+    let is_usable = |key: &Key| !ACTION_WINDOW_KEYS.contains(key) && seek_for_key(*key, past).is_none();
     binding.keys.iter().copied().filter(is_usable).collect()
 }
 
-/// The table for docs/learning/recordings.md.
+/// The tables for docs/learning/recordings.md.
 pub fn seek_keys_markdown() -> String {
     let row = |row: &SeekBinding| {
         let keys: Vec<String> = row.keys.iter().map(|key| format!("`{key}`")).collect();
         format!("| {} | {} |\n", keys.join(" "), row.help)
     };
-    "| key | what it does |\n|---|---|\n".to_owned() + &PAST.iter().map(row).collect::<String>()
+    let table = |heading: &str, rows: &[SeekBinding]| {
+        format!("| {heading} | what it does |\n|---|---|\n") + &rows.iter().map(row).collect::<String>()
+    };
+    table("key", PAST) + "\n" + &table("in the recording of a lesson", FOR_TEXTS)
 }
 
-pub(super) fn seek_for_key(key: Key, lab_is_running: bool) -> Option<Seek> {
-    match key {
-        C('q') | Key::Ctrl('c') if !lab_is_running => Some(Seek::Leave),
-        _ => PAST.iter().find(|row| row.keys.contains(&key)).map(|row| row.seek),
+pub(super) fn seek_for_key(key: Key, past: &Past) -> Option<Seek> {
+    if matches!(key, C('q') | Key::Ctrl('c')) && !past.live {
+        return Some(Seek::Leave);
     }
+    let mut rows = seek_bindings(past.has_texts);
+    rows.find(|row| row.keys.contains(&key)).map(|row| row.seek)
 }

@@ -247,6 +247,8 @@ pub enum Medium {
     /// A web page that shows the lesson text and the timeline outside the frame: the frame has neither, and no key
     /// hints.
     Page,
+    /// A picture of one text for a talk: no keys, clock or labels that point.
+    Slide,
 }
 
 impl Medium {
@@ -260,7 +262,7 @@ impl Medium {
         match self {
             Self::Terminal => 0,
             Self::Page if is_past => 2,
-            Self::Page | Self::Animation => 1,
+            Self::Page | Self::Animation | Self::Slide => 1,
         }
     }
 }
@@ -296,6 +298,10 @@ pub struct View {
     pub hands_in_automatically: bool,
     /// Why the hand-in can't be written at the moment.
     pub hand_in_error: Option<String>,
+    /// Why the lesson's file can't be played as it was last saved.
+    pub file_error: Option<String>,
+    /// Whether the user has gone back to an earlier text, whose screen is shown.
+    pub shows_earlier_text: bool,
     /// The lesson's step at which `y` last copied a command, and the index of that command.
     pub copied_command: Option<(usize, usize)>,
     /// The audience, while the lab is shared.
@@ -418,9 +424,12 @@ impl View {
         model.shared.script.is_some() && self.medium != Medium::Page
     }
 
-    /// Whether a task hides everything but its text and the shells. A page shows no shell, so it has the panels.
+    /// Whether a task hides everything but its text and the shells. A page shows no shell, so it has the panels. An earlier
+    /// text whose screen is unknown has none either, because the live cluster could contradict it.
     pub(super) fn hides_panels(&self, model: Model) -> bool {
-        self.has_lesson(model) && model.shared.disclosure().hides_panels
+        let script = model.shared.script.as_ref();
+        let lacks_screen = script.is_some_and(|script| script.reread.is_some() && !script.has_earlier_screen);
+        self.has_lesson(model) && (lacks_screen || model.shared.disclosure().hides_panels)
     }
 
     /// Whether a maximised panel covers the lesson's text.
@@ -498,6 +507,11 @@ impl View {
         let model = lab.group_at(self.group);
 
         self.drop_outdated_toast(model);
+        self.shows_earlier_text = model
+            .shared
+            .script
+            .as_ref()
+            .is_some_and(|script| script.reread.is_some());
 
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
@@ -657,6 +671,8 @@ pub struct Past {
     pub speed: usize,
     /// Whether it is the past of a running lab; else it is a recording.
     pub live: bool,
+    /// Whether it is the recording of a lesson, whose keys go from text to text.
+    pub has_texts: bool,
     /// Where users and lessons did something, in thousandths of the whole, each once.
     pub marks: Vec<u16>,
     /// The text of the last of these before the moment shown.

@@ -37,6 +37,7 @@ mod shared_account;
 mod shell;
 mod shipped;
 mod summaries;
+mod talks;
 mod testdb;
 mod virtual_machines;
 mod workflows;

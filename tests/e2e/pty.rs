@@ -3,6 +3,7 @@
 
 mod background;
 pub mod by_hand;
+mod detours;
 mod exit;
 mod expected;
 mod feedback;
@@ -13,6 +14,7 @@ pub mod learner;
 pub mod lecture;
 mod leftovers;
 mod lessons;
+mod rehearsal;
 mod repair_test;
 mod sandboxes;
 mod self_study;

@@ -119,7 +119,7 @@ fn tutorial_as_a_script_blocks_commits_then_loses_writes() {
         return;
     };
 
-    let blocks = blocks(PLAYBACK_GUIDE);
+    let blocks = blocks("docs/reference/socket.md");
     let blocks = blocks.last_chunk::<2>().unwrap();
     let options = command(&blocks[0])
         .strip_prefix("replab up ")
@@ -208,53 +208,40 @@ fn playback_guide_leads_from_the_sandbox_to_slides() {
         return;
     };
     let talk = env.path().join("talk.toml");
-    let [improvise, export, check, play, in_ci, slides, ..] = &blocks(PLAYBACK_GUIDE)[..] else {
-        panic!("the guide has lost a step");
+    let [improvise, export, rehearse, present, publish, in_ci] = &blocks(PLAYBACK_GUIDE)[..] else {
+        panic!("the guide has other steps");
     };
     let run = |block: &str| {
         for line in block.lines() {
-            let mut terminal = start(&env, line);
-            assert_eq!(terminal.exit(), 0, "{line}: {}", terminal.text());
+            let words: Vec<&str> = command(line).split(' ').skip(1).collect();
+            let output = env.replab(&words).current_dir(env.path()).output().unwrap();
+            assert!(output.status.success(), "{line}: {output:?}");
         }
-    };
-    let commands = || {
-        let steps = replab_scenario::load(talk.to_str().unwrap()).unwrap().script.steps;
-        steps
-            .iter()
-            .flat_map(|step| step.commands().to_vec())
-            .collect::<Vec<_>>()
     };
 
     let mut terminal = start(&env, improvise);
-    for (text, keys) in [
-        (phrases::LIVE, "S"),
-        ("FIRST 1 (s1)", "\x1b[Bf"),
-        (phrases::S1_FROZEN, "f"),
-    ] {
-        terminal.until_text(text);
-        terminal.keys(keys);
-    }
-    terminal.until_no(phrases::S1_FROZEN);
+    terminal.until_text(phrases::LIVE);
+    terminal.command("freeze s1");
+    terminal.until_text(phrases::S1_FROZEN);
     pty::leave(&env, &mut terminal);
     run(export);
-    let exported = commands();
+    assert!(std::fs::read_to_string(&talk).unwrap().contains("freeze s1"));
 
     let guide = read(PLAYBACK_GUIDE);
-    let narrated = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
-    std::fs::write(&talk, narrated).unwrap();
-    assert_eq!(commands(), exported[..3]);
-    assert_eq!(replab_scenario::check("talk.toml", narrated).count_summary(), None);
-    run(check);
+    assert!(guide.split_whitespace().count() <= 1_500);
+    let example = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
+    std::fs::write(&talk, example).unwrap();
+    assert_eq!(replab_scenario::check("talk.toml", example).count_summary(), None);
 
-    let mut terminal = start(&env, play);
-    terminal.until_text(phrases::FINISHED);
-    pty::leave(&env, &mut terminal);
+    for block in [rehearse, present] {
+        let mut terminal = start(&env, block.lines().next().unwrap());
+        terminal.until_text(phrases::SPACE_CONTINUES);
+        pty::leave(&env, &mut terminal);
+    }
+    run(publish);
     run(in_ci);
-    run(slides);
-    for file in ["junit.xml", "slide.svg", "talk.html", "talk.cast"] {
-        assert!(
-            std::fs::read_to_string(env.path().join(file)).unwrap().contains("s1"),
-            "{file}"
-        );
+    for file in ["junit.xml", "slides/talk-01.svg", "talk.html"] {
+        let text = std::fs::read_to_string(env.path().join(file)).unwrap();
+        assert!(text.contains("Alice"), "{file}");
     }
 }

@@ -1,5 +1,6 @@
 //! A lesson as it plays, driven by messages alone: questions, hints, going back, chapters, SQL and its sessions.
 
+mod detours;
 mod disclosure;
 mod feedback;
 mod goals;
@@ -9,6 +10,8 @@ mod presenter;
 mod queries;
 mod repair_tests;
 mod resuming;
+mod revisions;
+mod screens;
 mod sql_answers;
 mod step_ends;
 mod texts;

@@ -4,6 +4,7 @@ mod draft;
 mod due_date;
 mod mistakes;
 mod settings;
+mod talks;
 
 use replab_model::lessons::script::Step;
 use replab_model::lessons::script::StepKind;

@@ -396,6 +396,7 @@ fn the_past() {
         .map(|s| position_per_mille(crate::support::models::at(s), end))
         .to_vec();
     let past = Past {
+        has_texts: false,
         at,
         end,
         playing: false,

@@ -207,6 +207,7 @@ fn time_travel_moves_a_cursor_along_the_whole_incident() {
         let at = story.now();
         let last = String::new();
         let past = Past {
+            has_texts: false,
             at,
             end: end.shared.now,
             playing: false,

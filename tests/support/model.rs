@@ -10,6 +10,7 @@ pub mod lesson_lab;
 pub mod models;
 pub mod mutate;
 pub mod outcomes;
+pub mod phrases;
 pub mod recordings;
 pub mod screen;
 pub mod sentences;

@@ -195,7 +195,14 @@ phrases! {
         ANSWER_KEYS = "1 to {}";
         ANSWERS = " answers";
         ANSWERS_OR_HINT = "answers, H gives a hint";
-        REREADING = "continues towards the current text";
+        REREADING = "Space goes forward";
+        REBUILDING = "rebuilding the cluster, and";
+    }
+    "src/ui/panels/lesson/rebuild.rs" {
+        PUTS_CLUSTER_BACK = "puts the cluster back";
+        REPLAYS_STEPS = "replays the steps up to this text";
+        OPENS_NEW_LAB = "opens a new lab";
+        FILE_ERROR = "Not reloaded";
     }
     "src/ui/panels/lesson/text.rs" {
         RIGHT_ANSWER = "✔ Right:";

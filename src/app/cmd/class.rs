@@ -1,5 +1,6 @@
 //! `replab class`: plays lessons in the order and on the schedule that the teacher chose.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
@@ -11,6 +12,7 @@ use replab_ui::class::agenda::Agenda;
 use crate::app::headless::RunMode;
 use crate::app::print::print;
 use crate::app::{LabSpec, NextScreen, open_and_run_lab, start_screen};
+use crate::cli::output_file::{self, FileKind};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
 /// Duration of a lesson whose file doesn't specify one.
@@ -56,10 +58,14 @@ pub(crate) async fn run(
         .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
 
     let schedules = Schedule::for_lessons(&lessons, length.map(|time| time.as_secs() / 60));
+    for path in schedules.iter().filter_map(|schedule| recording_of(common, schedule)) {
+        output_file::check(&path, FileKind::Recording)?;
+    }
+
     let starts = schedules.iter().map(|schedule| schedule.from_min);
     let titles = files.iter().map(|file| file.script.title.clone());
     // In autoplay, nobody would close it.
-    let agenda = (is_lecture && !mode.autoplay).then(|| Agenda {
+    let agenda = (is_lecture && !mode.autoplay && mode.from.is_none()).then(|| Agenda {
         title: course.title,
         lessons: starts.zip(titles).collect(),
     });
@@ -72,6 +78,21 @@ pub(crate) async fn run(
     played
 }
 
+/// The file of `--record`. Each of several lessons gets its own, as in `class-2.replab`.
+fn recording_of(common: &GlobalOptions, schedule: &Schedule) -> Option<PathBuf> {
+    let path = common.record.as_ref()?;
+    if schedule.lessons == 1 {
+        return Some(path.clone());
+    }
+
+    let mut name = path.file_stem()?.to_owned();
+    name.push(format!("-{}", schedule.lesson));
+    Some(
+        path.with_file_name(name)
+            .with_added_extension(path.extension().unwrap_or_default()),
+    )
+}
+
 /// `lessons` has each lesson's name and minutes.
 async fn play_lessons(
     common: &GlobalOptions,
@@ -82,19 +103,27 @@ async fn play_lessons(
 ) -> Result<u8> {
     let started = Instant::now();
     let mut worst = exit::OK;
+    let mut from = mode.from.clone();
     for (schedule, (name, _)) in schedules.into_iter().zip(lessons) {
+        let common = &GlobalOptions {
+            record: recording_of(common, &schedule),
+            ..common.clone()
+        };
         let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mode = RunMode {
             class: Some(Schedule { before_us, ..schedule }),
             agenda: agenda.take(),
+            from: from.take(),
             ..mode.clone()
         };
         let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match next {
+            // Another lab would overwrite the recording.
+            NextScreen::Start if common.record.is_some() => return Ok(code),
             NextScreen::Start => return start_screen::run(common, &mode.classroom).await,
             NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
-            NextScreen::Nothing | NextScreen::Lesson(_) => {}
+            NextScreen::Nothing | NextScreen::Lesson(_) | NextScreen::Reopen(_) => {}
         }
     }
     Ok(worst)

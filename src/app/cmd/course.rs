@@ -5,7 +5,7 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 use index::{IndexEntry, relative_url};
-use replab_model::lessons::script::{Script, Step};
+use replab_model::lessons::script::{ScreenWait, Script, Step};
 use replab_recording::rewrite;
 use replab_report::markup::text_direction;
 use replab_scenario::Scenario;
@@ -55,8 +55,11 @@ pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], 
         }
 
         let is_success = |recorded: &Recording| recorded.end.shared.lesson().is_some_and(finished_without_failures);
-        if let Some(recorded) = recorded.filter(|recorded| code == exit::OK && is_success(recorded)) {
-            publish_recording(dir, &lesson.script, &recorded)?;
+        if let Some(recorded) = recorded
+            .as_ref()
+            .filter(|recorded| code == exit::OK && is_success(recorded))
+        {
+            publish_recording(dir, &lesson.script, recorded)?;
             written.push(lesson);
         } else {
             let why = match from {
@@ -64,7 +67,7 @@ pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], 
                     "{} is not a successful run of that lesson",
                     from.join(recording_file_name(&lesson.script)).display()
                 ),
-                None => "it has failed; `replab play` with --headless shows where".to_owned(),
+                None => describe_failure(recorded.as_ref()),
             };
             print::print_message(&format!("no page for {name}: {why}"))?;
             worst = worst.max(code).max(exit::FAILED);
@@ -121,7 +124,7 @@ fn read_recording(dir: &Path, script: &Script) -> Option<Recording> {
 }
 
 /// Plays a lesson, unless the `published` recording is a successful run of the current steps. Returns the exit code and
-/// the recording. The lab records outside the course's folder, because its own file has the presenter's notes.
+/// the recording.
 async fn record_lesson_if_outdated(
     common: &GlobalOptions,
     name: &str,
@@ -131,13 +134,22 @@ async fn record_lesson_if_outdated(
     let is_up_to_date = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
         let has_same_steps = |current: &Script| steps_without_notes(current).eq(steps_without_notes(played));
-        finished_without_failures(played) && editions.any(has_same_steps)
+        finished_without_failures(played) && played.screen_wait == ScreenWait::Settled && editions.any(has_same_steps)
     };
     let played = published.as_ref().and_then(|recorded| recorded.end.shared.lesson());
     if played.is_some_and(is_up_to_date) {
         return Ok((exit::OK, published));
     }
+    record_for_publishing(common, spec).await
+}
 
+/// Plays a lesson, and lets each text wait for its screen. The lab records into a temporary file, because that has the
+/// presenter's notes.
+pub(super) async fn record_for_publishing(
+    common: &GlobalOptions,
+    mut spec: LabSpec,
+) -> Result<(u8, Option<Recording>)> {
+    spec.screen_wait = ScreenWait::Settled;
     let file = tempfile::NamedTempFile::new().wrap_err("can't create a temporary file")?;
     let common = GlobalOptions {
         record: Some(file.path().to_owned()),
@@ -153,6 +165,20 @@ async fn record_lesson_if_outdated(
             Ok((exit::ENGINE, None))
         }
     }
+}
+
+/// Why a run can't be published.
+pub(super) fn describe_failure(recorded: Option<&Recording>) -> String {
+    let script = recorded.and_then(|recorded| recorded.end.shared.lesson());
+    let failed_step = script.and_then(|script| {
+        let at = script.results.iter().position(|result| !result.ok)?;
+        let result = script.results[at].describe(&script.steps[at]);
+        Some(format!(
+            "a step has failed at text {}: {result}",
+            script.page_number_of_step(at).max(1)
+        ))
+    });
+    failed_step.unwrap_or_else(|| "the lesson has failed; `replab play` with --headless shows where".to_owned())
 }
 
 fn steps_without_notes(script: &Script) -> impl Iterator<Item = Step> {

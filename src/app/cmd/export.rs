@@ -1,6 +1,7 @@
-//! `replab export`: converts a recording to an asciicast, an SVG screenshot, an HTML page, or a scenario of the user's
-//! commands.
+//! `replab export`: converts a recording to an asciicast, an SVG screenshot, slides, an HTML page, or a scenario of the
+//! user's commands. A lesson's file is played first.
 
+use std::borrow::Cow;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -10,30 +11,32 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Stamp;
 use replab_recording::{RecordingPlayer, as_scenario};
-use replab_scenario::draft::DraftStep;
-use replab_ui::Shade;
+use replab_scenario::Edition;
+use replab_scenario::course::has_toml_extension;
 use replab_ui::view::Medium;
+use replab_ui::{Shade, View};
 use serde_json::json;
 
+use crate::app::cmd::course;
 use crate::app::cmd::replay::{self, Recording};
-use crate::app::files;
 use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
+use crate::app::{LabSpec, files};
 use crate::cli::output_file::{self, FileKind};
 use crate::cli::output_format::OutputFormat;
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 
+mod slides;
+
 const FRAME_MS: u64 = 100;
 /// Seconds that each frame of an animated SVG is shown.
 const SVG_FRAME_S: u32 = 4;
-/// A scenario whose pauses total more than this many seconds gets a hint.
-const LONG_PAUSES_S: u64 = 60;
 const STANDARD_OUTPUT: &str = "-";
 /// The default columns and rows of a frame.
 const DEFAULT_SIZE: (u16, u16) = (100, 30);
 
-pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
         let why = format!(
@@ -45,7 +48,56 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
 
     check_named_outputs(args)?;
 
-    let recorded = replay::find_recording(args.recording.as_deref())?;
+    match args.recording.as_deref() {
+        Some(lesson) if has_toml_extension(lesson) => export_lesson(common, lesson, args.clone()).await,
+        _ if !args.has_format() => bail!(UsageError(
+            "choose what to export: --page, --slides, --svg AT, --cast or --scenario".to_owned()
+        )),
+        name => export_recording(common, &replay::find_recording(name)?, args),
+    }
+}
+
+async fn export_lesson(common: &GlobalOptions, lesson: &str, mut args: ExportArgs) -> Result<u8> {
+    if args.scenario.is_some() {
+        bail!(UsageError(format!(
+            "{lesson} is a scenario already: --scenario takes a recording"
+        )));
+    }
+    if !args.has_format() {
+        args.page = Some(None);
+    }
+
+    // Playing takes a while, so the outputs are checked first.
+    let spec = LabSpec::lesson_edition(common, lesson, Edition::default())?;
+    for (out, suffix) in [(&args.page, ".html"), (&args.cast, ".cast")] {
+        if let Some(None) = out {
+            require_new(&beside(lesson, Some(Path::new(lesson)), suffix))?;
+        }
+    }
+    if !common.quiet {
+        print_message(&format!("playing {lesson} on real servers"))?;
+    }
+
+    match course::record_for_publishing(common, spec).await? {
+        (exit::OK, Some(recorded)) => {
+            let recorded = Recording {
+                name: lesson.to_owned(),
+                path: Some(lesson.into()),
+                ..recorded
+            };
+            export_recording(common, &recorded, &args)
+        }
+        (code, recorded) => {
+            print_message(&format!(
+                "nothing was exported: {}",
+                course::describe_failure(recorded.as_ref())
+            ))?;
+            Ok(code.max(exit::FAILED))
+        }
+    }
+}
+
+fn export_recording(common: &GlobalOptions, recorded: &Recording, args: &ExportArgs) -> Result<u8> {
     if let Some(warning) = recorded.index.warning() {
         print_message(&format!("{}: {warning}", recorded.name))?;
     }
@@ -54,15 +106,15 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     let shade = common.theme.shade_or(Shade::Dark);
     let size = args.size.unwrap_or(DEFAULT_SIZE);
     let write = |out: Option<&Path>, suffix: &str, text: &str| {
-        write_file(common, &output_path(&recorded, out, suffix)?, FileKind::Other, text)
+        write_file(common, &output_path(recorded, out, suffix)?, FileKind::Other, text)
     };
     if let Some(out) = &args.cast {
-        let cast = render_asciicast(&recorded, size, shade, args.cast_version)?;
+        let cast = render_asciicast(recorded, size, shade, args.cast_version)?;
         write(out.as_deref(), ".cast", &cast)?;
     }
 
     let theme = export_view(Medium::Animation, size, shade).theme;
-    let frames = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
+    let frames = args.svg.iter().map(|at| frame_at(recorded, *at, size, shade));
     if args.moving
         && let Some(out) = &args.out
     {
@@ -83,14 +135,19 @@ pub(crate) fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if let Some(out) = &args.page {
         let size = args.size.unwrap_or(page::SIZE);
         let shades = [shade, common.theme.shade_or(Shade::Light)];
-        let path = output_path(&recorded, out.as_deref(), ".html")?;
+        let path = output_path(recorded, out.as_deref(), ".html")?;
         let html = render_recording_page(&recorded.index, &recorded.bytes, size, shades)?;
         write_file(common, &path, FileKind::Other, &html)?;
     }
 
+    if let Some(dir) = &args.slides {
+        let default_dir = || beside(&recorded.name, recorded.path.as_deref(), "-slides");
+        slides::write(common, recorded, &dir.clone().unwrap_or_else(default_dir), size, shade)?;
+    }
+
     if let Some(out) = &args.scenario {
-        let scenario = commands_as_scenario(&recorded)?;
-        let path = output_path(&recorded, out.as_deref(), ".toml")?;
+        let scenario = commands_as_scenario(recorded)?;
+        let path = output_path(recorded, out.as_deref(), ".toml")?;
         back_up_scenario(&path, &scenario)?;
         write_file(common, &path, FileKind::Lesson, &scenario)?;
     }
@@ -127,23 +184,31 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
         return Ok(path.to_owned());
     }
 
-    let dir = recorded
-        .path
-        .as_ref()
-        .and_then(|path| path.parent())
-        .unwrap_or_else(|| Path::new(""));
-    let stem = Path::new(&recorded.name)
-        .file_stem()
-        .map_or("recording".into(), |stem| stem.to_string_lossy());
-    let path = dir.join(format!("{stem}{suffix}"));
+    let path = beside(&recorded.name, recorded.path.as_deref(), suffix);
+    require_new(&path)?;
+    Ok(path)
+}
 
+/// The input's name with this suffix instead of its extension, in its folder if it has a path.
+fn beside(name: &str, path: Option<&Path>, suffix: &str) -> PathBuf {
+    let dir = path.and_then(Path::parent).unwrap_or(Path::new(""));
+    dir.join(format!("{}{suffix}", stem_of(name)))
+}
+
+fn stem_of(name: &str) -> Cow<'_, str> {
+    Path::new(name)
+        .file_stem()
+        .map_or("recording".into(), |stem| stem.to_string_lossy())
+}
+
+fn require_new(path: &Path) -> Result<(), UsageError> {
     if path.exists() {
-        bail!(UsageError(format!(
-            "{} already exists: name the file explicitly to overwrite it",
-            path.display()
+        let name = path.display();
+        return Err(UsageError(format!(
+            "{name} already exists: name the file explicitly to overwrite it"
         )));
     }
-    Ok(path)
+    Ok(())
 }
 
 /// Keeps the file that an exported scenario would replace, because the user may have added narration to it.
@@ -188,15 +253,25 @@ fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> 
         )));
     }
 
-    let mut player = RecordingPlayer::default();
-    player
-        .seek(&recorded.index, &recorded.bytes, at)
-        .map_err(|why| eyre!("{why}"))?;
+    let view = export_view(Medium::Animation, size, shade);
+    seek_and_render(&mut RecordingPlayer::default(), recorded, at, false, view)
+}
+
+fn seek_and_render(
+    player: &mut RecordingPlayer,
+    recorded: &Recording,
+    at: Stamp,
+    playing: bool,
+    view: View,
+) -> Result<Buffer> {
+    let Recording { index, bytes, .. } = recorded;
+    player.seek(index, bytes, at).map_err(|why| eyre!("{why}"))?;
+    let earlier = player.earlier_screen(index, bytes).map_err(|why| eyre!("{why}"))?;
     Ok(render_frame(
-        &recorded.index,
-        &player.lab,
-        false,
-        export_view(Medium::Animation, size, shade),
+        index,
+        earlier.as_ref().unwrap_or(&player.lab),
+        playing,
+        view,
     ))
 }
 
@@ -231,19 +306,12 @@ fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Sh
 
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
-        player
-            .seek(&recorded.index, &recorded.bytes, at)
-            .map_err(|why| eyre!("{why}"))?;
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.write_event(ms, "m", &mark.text);
         }
 
-        let frame = render_frame(
-            &recorded.index,
-            &player.lab,
-            true,
-            export_view(Medium::Animation, (width, height), shade),
-        );
+        let view = export_view(Medium::Animation, (width, height), shade);
+        let frame = seek_and_render(&mut player, recorded, at, true, view)?;
 
         let changed = previous_frame.diff(&frame);
         if !changed.is_empty() {
@@ -289,12 +357,6 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     )
     .map_err(refused)?;
 
-    let pauses = found
-        .draft
-        .entries
-        .iter()
-        .map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
-    let paused_seconds = pauses.sum::<u64>() / 1_000;
     let (text, omitted) = found.draft.to_valid_toml_and_omissions().map_err(refused)?;
     for what in omitted {
         print_message(&format!("left out: {what}"))?;
@@ -303,13 +365,6 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     if let Some(lesson) = found.lesson {
         print_message(&format!(
             "the lesson {lesson} was playing too; its own commands are not in the scenario"
-        ))?;
-    }
-
-    if paused_seconds > LONG_PAUSES_S {
-        print_message(&format!(
-            "the pauses are kept as recorded, {paused_seconds} s in total: shorten any that you don't need by \
-             editing the file"
         ))?;
     }
 

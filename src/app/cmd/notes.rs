@@ -33,17 +33,15 @@ fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody
     }
 
     let chapter = notes.map_or(0, |notes| notes.chapter_number);
-    let is_class = notes.is_some_and(|notes| notes.class.is_some());
     match key {
         // A presenter's remote sends its keys to whichever window has the focus.
-        Key::Char(' ' | '.') | Key::PageDown | Key::PageUp if is_class => Some(RequestBody::Press(key.to_string())),
-        Key::Char(' ' | '.') | Key::Enter => command("next"),
+        Key::Char(' ' | 'I') | Key::PageDown | Key::PageUp => Some(RequestBody::Press(key.to_string())),
         Key::Backspace => command("back"),
         Key::Char('H') => command("hint"),
         Key::Char(digit @ '1'..='9') => command(&format!("choose {digit}")),
         Key::Char('[') => command(&format!("chapter {}", chapter.max(1))),
         Key::Char(']') => command(&format!("chapter {}", chapter + 1)),
-        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab => {
+        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab | Key::Esc => {
             Some(RequestBody::Press(key.to_string()))
         }
         _ => None,
@@ -113,7 +111,7 @@ async fn show_notes_until_quit_or_end(
                 KeyInput::Key(Key::Ctrl('z')) => {
                     suspend::suspend_process_group()?;
                 }
-                KeyInput::Key(Key::Char('q') | Key::Esc) if !has_overlay => return Ok(NotesEnd::UserQuit),
+                KeyInput::Key(Key::Char('q')) if !has_overlay => return Ok(NotesEnd::UserQuit),
                 input => {
                     if !common.read_only
                         && let Some(connection) = &connection

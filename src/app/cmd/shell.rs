@@ -22,9 +22,7 @@ use crate::cli::{EarlyExit, GlobalOptions, ShellArgs, UsageError, exit};
 /// Runs the shell, and returns its exit code.
 pub(crate) async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
     common.refuse_if_read_only("a shell can change anything on its node")?;
-    let node: NodeName = node
-        .parse()
-        .map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;
+    let node = NodeName::parse_reference(&node).map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;
     if let Some(file) = edit {
         return Editor::new(lab, node).edit(&file).await.map(|()| exit::OK);
     }

@@ -3,7 +3,7 @@
 //! Playback pauses while a text is read: that period has one frame. In a lesson, events that follow each other too
 //! quickly are drawn apart by repeating a frame.
 
-use replab_model::lessons::script::{Script, Step, StepProgress};
+use replab_model::lessons::script::{Revision, Script, Step, StepProgress};
 use replab_model::{Group, Lab, LabStage, OpId, Stamp};
 use replab_recording::RecordingIndex;
 use replab_ui::export::animation::Animation;
@@ -14,8 +14,6 @@ use serde_json::{Value, json};
 
 use crate::app::playhead::{export_view, view_of_recording};
 
-/// How long after a text appears its frame is captured, so that the screen has caught up with the servers.
-const CAPTURE_DELAY_MS: u64 = 1_000;
 /// The shortest time for which an event of a lesson is shown before the next one.
 const EVENT_MS: u64 = 900;
 /// How long each arrow of a traced commit is shown with its sentence.
@@ -58,9 +56,25 @@ pub(super) struct FrameCapture<'a> {
 /// The text that is being read.
 struct Reading {
     step: usize,
-    appeared_at: Stamp,
     /// The state for the text's frame.
     lab: Lab,
+    /// Whether that state is final, because the screen has caught up with the servers.
+    is_up_to_date: bool,
+}
+
+impl Reading {
+    /// Takes this state for the frame, unless it is too late or no longer fits the text.
+    fn follow(&mut self, lab: &Lab) {
+        let screen = lab.shared.script.as_ref().and_then(|script| script.text_screen);
+        if let Some(screen) = screen
+            && !self.is_up_to_date
+        {
+            self.is_up_to_date = screen.is_up_to_date;
+            if screen.is_undisturbed {
+                self.lab = lab.clone();
+            }
+        }
+    }
 }
 
 impl<'a> FrameCapture<'a> {
@@ -109,10 +123,7 @@ impl<'a> FrameCapture<'a> {
     /// Captures the next frame, unless playback is paused.
     pub(super) fn capture_frame_unless_paused(&mut self, lab: &Lab) {
         if let Some(reading) = &mut self.reading {
-            if lab.shared.now.ms_since(reading.appeared_at) <= CAPTURE_DELAY_MS {
-                reading.lab = lab.clone();
-            }
-            return;
+            return reading.follow(lab);
         }
 
         let is_skipped = lab
@@ -133,9 +144,18 @@ impl<'a> FrameCapture<'a> {
             return;
         };
 
-        let is_reading = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
+        let is_reading = matches!(
+            script.progress,
+            StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::Refreshing { .. }
+        );
         if let Some(finished) = self.reading.take_if(|reading| !is_reading || reading.step != script.at) {
             self.add_pause_point(finished.step, &finished.lab);
+        }
+        // The text may end before the next frame.
+        if let Some(reading) = &mut self.reading
+            && script.text_screen.is_some_and(|screen| screen.is_up_to_date)
+        {
+            reading.follow(lab);
         }
 
         // The learner went back, or the lab is fast-forwarding to another step and no text is read.
@@ -180,8 +200,8 @@ impl<'a> FrameCapture<'a> {
         if starts_reading {
             self.reading = Some(Reading {
                 step: script.at,
-                appeared_at: lab.shared.now,
                 lab: lab.clone(),
+                is_up_to_date: false,
             });
             self.steps_seen += 1;
         }
@@ -189,6 +209,20 @@ impl<'a> FrameCapture<'a> {
         if is_event && self.slowed_events < SLOWED_EVENTS && !is_tracing(lab) {
             self.last_event = Some(self.frames.len());
             self.capture_frame(lab);
+        }
+    }
+
+    /// Renumbers the texts so far, before the lesson's steps are replaced. The current one is captured again.
+    pub(super) fn follow_revision(&mut self, revision: &Revision) {
+        if let Some(reading) = self.reading.take() {
+            self.steps_seen = reading.step;
+        }
+        self.steps_seen = revision.new_place_of(self.steps_seen);
+
+        let renumber = |step: &mut usize| revision.new_index_of(*step).map(|at| *step = at).is_some();
+        self.pause_points.retain_mut(|point| renumber(&mut point.step));
+        for point in &mut self.pause_points {
+            point.words.answers.take_if(|(question, _)| !renumber(question));
         }
     }
 

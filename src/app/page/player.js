@@ -166,7 +166,7 @@ const player = (animation, live) => {
     " ": toggle, ArrowLeft: seconds(-5), ArrowRight: seconds(5),
     PageUp: () => (texts.length > 0 ? turn(false) : seconds(-60)()), PageDown: () => (texts.length > 0 ? pageDown() : seconds(60)()),
     Home: () => seek(0), End: () => seek(last), "<": () => pace(-1), ">": () => pace(1), "[": () => mark(false),
-    "]": () => mark(true), ".": () => { playing = false; advance(frame + 1); }, t: live && (() => seek(last)),
+    "]": () => mark(true), ".": texts.length === 0 && (() => { playing = false; advance(frame + 1); }), t: live && (() => seek(last)),
     Backspace: () => turn(false), n: () => turn(true),
   };
   addEventListener("keydown", (event) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use replab_model::Lab;
-use replab_model::lessons::script::QuizQuestion;
+use replab_model::lessons::script::{QuizQuestion, Revision, Script};
 use replab_ui::class::{ClassStatus, PairProgress, Poll};
 use serde::{Deserialize, Serialize};
 
@@ -92,18 +92,35 @@ impl Audience {
             };
 
             if let Some(script) = lab.shared.lesson() {
-                let question = |at: usize| Some((at, script.question_at_step(at)?.clone()));
-                script.file_stem().clone_into(&mut self.lesson);
-                self.texts = (0..script.steps.len())
-                    .map(|at| script.page_number_of_step(at))
-                    .collect();
-                self.questions = (0..script.steps.len()).filter_map(question).collect();
+                self.read_lesson(script);
             }
         }
 
         let asking = lab.shared.script.as_ref().filter(|script| script.is_awaiting_answer());
         self.open_question =
             asking.and_then(|script| Some((script.at, script.question_at_step(script.at)?.choices.len())));
+    }
+
+    fn read_lesson(&mut self, script: &Script) {
+        let question = |at: usize| Some((at, script.question_at_step(at)?.clone()));
+        script.file_stem().clone_into(&mut self.lesson);
+        self.texts = (0..script.steps.len())
+            .map(|at| script.page_number_of_step(at))
+            .collect();
+        self.questions = (0..script.steps.len()).filter_map(question).collect();
+    }
+
+    /// A question keeps its votes, unless its choices have changed.
+    pub(super) fn follow_revision(&mut self, revision: &Revision, script: &Script) {
+        let new_step = |step: usize| {
+            let at = revision.new_index_of(step)?;
+            (script.question_at_step(at)?.choices == self.questions.get(&step)?.choices).then_some(at)
+        };
+        let votes = std::mem::take(&mut self.votes).into_iter();
+        self.votes = votes
+            .filter_map(|(step, votes)| Some((new_step(step)?, votes)))
+            .collect();
+        self.read_lesson(script);
     }
 
     /// Returns the response body, which is empty except for a pair. None if the message is rejected.

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::server::ShareServer;
 use crate::app::page::{SHADES, SIZE, html};
 use crate::app::playhead::export_view;
+use crate::app::text_screens::TextScreens;
 
 /// The time between two frames.
 const FRAME_MS: u64 = 200;
@@ -86,7 +87,14 @@ impl Broadcast {
     }
 
     /// Adds the next event, if one is due.
-    pub(super) fn send_event_if_due(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], server: &ShareServer) {
+    pub(super) fn send_event_if_due(
+        &mut self,
+        lab: &Lab,
+        screens: &TextScreens,
+        marks: &[Mark],
+        secrets: &[&Secret],
+        server: &ShareServer,
+    ) {
         let events = &server.site.events;
         let is_new_lab = self.sent.lab != lab.shared.lab;
         let frame_number = |at: Stamp| at.0 / 1_000 / FRAME_MS;
@@ -121,7 +129,7 @@ impl Broadcast {
         self.sent.at = lab.shared.now;
         let is_secret = |text: &str| may_reveal_password(text, secrets) || quotes_shell_command(text);
         let commands = lessons_own_commands(lab, secrets);
-        let lab = lab.redacted(is_secret);
+        let lab = screens.shown(lab).redacted(is_secret);
         self.add_frame(&lab, &mut event);
         self.add_lesson_text(&lab, &commands, &server.class_status(), &mut event);
 

@@ -44,6 +44,10 @@ pub(crate) fn open_requested_shell(
     opened: mpsc::Sender<Shell>,
     request: PendingRequest,
 ) -> bool {
+    let node = match &lab.groups[..] {
+        [only] => only.resolve_name(&node).clone(),
+        _ => node,
+    };
     let group = lab
         .iter()
         .find(|group| group.node(&node).is_some())

@@ -26,6 +26,7 @@ mod link;
 mod member;
 mod node;
 pub(crate) mod patroni;
+mod primary_alias;
 mod redaction;
 mod region;
 mod restore;
@@ -209,6 +210,11 @@ impl FromStr for Command {
         };
 
         let error = match (spec.parse)(args.trim()) {
+            Ok(command) if command.misuses_primary_alias() => {
+                "`primary` can't be a name: that word stands for the current primary"
+                    .to_owned()
+                    .into()
+            }
             Ok(command) => return Ok(command),
             Err(error) => error,
         };

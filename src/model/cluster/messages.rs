@@ -32,10 +32,10 @@ use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::readers::{ReadPulse, ReadTargets, ReaderPlan};
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
-use crate::lessons::script::{Bookmark, ExperimentRequest, GoalQuery, QueryRun, Script, TestFailure};
+use crate::lessons::script::{Bookmark, ExperimentRequest, GoalQuery, QueryRun, Revision, Script, TestFailure};
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::CommitLevel;
-use crate::{ExactStep, Lsn, NodeName, OpId, WriteId};
+use crate::{ExactStep, Lsn, NodeName, OpId, Stamp, WriteId};
 
 /// What the first message says about the lab.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -283,6 +283,10 @@ pub enum Playback {
     Next,
     /// Go back to the text before.
     Back,
+    /// Return from an earlier text to the current one.
+    Present,
+    /// Continue on the cluster as it is, although the lesson has offered to rebuild it.
+    KeepCluster,
     /// Answer the question; choices count from 0.
     Answer(usize),
     Hint,
@@ -296,6 +300,8 @@ pub enum Playback {
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
     Step(usize),
+    /// The same, but without the rebuild if the lesson hasn't begun.
+    StartAt(usize),
     Restart,
     /// Toggle autoplay.
     Auto,
@@ -367,6 +373,8 @@ pub enum Msg {
     Play(Playback),
     /// The learner resumes the lesson where they left it in an earlier lab.
     Resume(Box<Bookmark>),
+    /// The lesson's file has been saved.
+    Revise(Box<Revision>),
     /// An observation of a node, the engine, the relays or the disk.
     Observed(Observation),
     /// These writes are about to be sent.
@@ -393,6 +401,8 @@ pub enum Msg {
     OtherSlots(NodeName, OtherSlots),
     /// These answers to the query that this operation began to watch have changed.
     Watched(OpId, Vec<(NodeName, WatchAnswer)>),
+    /// These nodes have answered the watched query since the [`Effect::ReadWatch`] with this time.
+    WatchRead(Stamp, Vec<NodeName>),
     /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
     /// The answer to a goal's query: its one value, or why it has none.
@@ -479,6 +489,8 @@ pub enum Effect {
     /// Keep reading the query that this operation began to watch, and send `Msg::Watched` when an answer changes; None
     /// stops that.
     Watch(Option<(OpId, String)>),
+    /// Read the watched query at once; `Msg::WatchRead` follows the changed answers.
+    ReadWatch(Stamp),
     /// Read a server's WAL beyond a fork; `NodeObservation::Wal` answers it.
     CountTransactions(WalRequest),
     /// Run a goal's query; `Msg::Queried` answers it.

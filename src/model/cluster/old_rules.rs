@@ -42,6 +42,8 @@ pub enum OldRule {
     EarlyStopIsMissed,
     /// Refusals were worded differently, so a step's `refused` may quote words that today's don't contain.
     RefusalsHaveOtherWords,
+    /// After a detour, the lesson continued on the changed cluster.
+    DetoursAreKept,
 }
 
 impl Shared {

@@ -6,6 +6,7 @@ use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::commands::checks::{is_streaming, require_stable_topology};
 use crate::commands::handler::{self, ValidationResult};
+use crate::commands::routing;
 use crate::{LabStage, Model, Node, Shared};
 
 /// How long to wait for the next sample, which normally arrives within 250 ms.
@@ -16,6 +17,7 @@ const SAMPLE_TIMEOUT_MS: u64 = 2_000;
 pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
     check_task_allows(model.shared, command)?;
 
+    let command = &routing::resolve_primary(model, command)?;
     match admit_by_latest_samples(model, command) {
         Err(_) if needs_fresh_sample(model, command) => Ok(()),
         admission => admission,

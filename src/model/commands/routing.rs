@@ -6,7 +6,7 @@ use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::state::lab::route_effects;
 use crate::commands::admit::check_admission;
 use crate::commands::requests::{self, Accepted};
-use crate::{Group, Lab, ModelMut, NodeName, OpId};
+use crate::{Group, Lab, Model, ModelMut, NodeName, OpId};
 
 /// The groups that a command is for, and the command without the group's name. The error says what is missing.
 fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
@@ -103,6 +103,28 @@ fn commands_for_nodes(lab: &Lab, command: &Command) -> Option<Vec<Command>> {
     command
         .expand_region_to_nodes(&lab.shared.regions)
         .filter(|parts| !parts.is_empty())
+}
+
+/// Why `primary` names no node in a lab with several groups.
+pub const SEVERAL_PRIMARIES: &str = "this lab has several primaries, so write a node's own name instead of `primary`";
+
+/// The command with the current primary's name instead of `primary`. An open session stays on its node.
+pub fn resolve_primary(model: Model, command: &Command) -> Result<Command, String> {
+    if !command.has_primary_alias() {
+        return Ok(command.clone());
+    }
+    if model.shared.group_names.len() > 1 {
+        return Err(SEVERAL_PRIMARIES.to_owned());
+    }
+
+    let session = command
+        .sql()
+        .and_then(|sql| model.shared.sessions.get(sql.session.as_ref()?));
+    let node = match session {
+        Some(session) if session.is_open() => &session.node,
+        _ => model.group.primary.as_ref().ok_or("there is no primary")?,
+    };
+    Ok(command.on_primary(node))
 }
 
 /// Fails if the command is for no group of this lab.

@@ -15,6 +15,8 @@
 //!   solution unless the learner asks for it. `goal_queries` polls the goal and its feedback.
 //! - A *jump* resets the cluster, and then runs all steps before its target as in a headless run. `reader` handles
 //!   jumps and the other playback keys.
+//! - A *detour* is a change that the user makes outside a turn or a task. The next key then jumps to the current step.
+//! - A *revision* replaces the steps with those of the saved file (`script/revision.rs`).
 //!
 //! # States
 //!
@@ -27,6 +29,7 @@
 //! | `AwaitingLearner` | the learner to take their turn, or to leave it to the lab |
 //! | `Running` | a command or an SQL statement to finish |
 //! | `Watching` | a condition to hold, or a pause to end |
+//! | `Refreshing` | the screen of a text that nobody is reading to be up to date |
 //!
 //! A failed step normally ends the lesson, because the remaining texts would be wrong, but a headless run continues
 //! after a failed `expect`. If the learner may have caused the failure, the lesson waits and offers to rebuild the
@@ -35,7 +38,7 @@
 //! # Invariants
 //!
 //! - Playback depends only on the messages and their timestamps, so a recording replays without servers.
-//! - The position changes only by a `Decision`, which a replay takes from its recording (`following`).
+//! - The position changes only by a `Decision`, which a replay takes from its recording (`following`), or by a revision.
 //! - `Script::results` has one entry for each step that has ended, in step order.
 //! - A check isn't evaluated until every responding node has a sample that was taken entirely after the step started.
 //!   It waits for those samples for at most two seconds, or longer on an overloaded machine.
@@ -49,6 +52,7 @@
 
 mod actions;
 mod checks;
+mod detours;
 mod fault_experiment;
 mod following;
 mod goal_queries;
@@ -56,6 +60,7 @@ mod mistakes;
 mod query;
 mod reader;
 mod repair_check;
+mod screens;
 mod target_state;
 mod task;
 mod task_start;
@@ -66,6 +71,7 @@ pub(crate) use following::follow_lesson_decision;
 pub(crate) use goal_queries::on_goal_answer;
 pub(crate) use reader::{handle_playback_key, resume_at_bookmark};
 pub(crate) use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
+pub(crate) use screens::on_watch_read;
 pub(crate) use your_turn::{on_shell_opened, on_user_command};
 
 use crate::cluster::decisions::Decision;
@@ -82,8 +88,10 @@ pub(crate) fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
     };
 
     if runner.lab.shared.stage == LabStage::Live && runner.poll_reset_before_jump() {
+        detours::forget_harmless_statements(&mut runner.lab.shared);
         runner.play_until_blocked();
         runner.track_mistakes();
+        runner.track_text_screen();
     }
 
     let now = runner.now();
@@ -145,6 +153,10 @@ impl<'a> LessonRunner<'a> {
         let now = self.now();
         self.script_mut().started_at.get_or_insert(now);
         while !self.script().is_over() {
+            if self.script().outdated.is_some() {
+                return;
+            }
+
             self.script_mut().record_chapter(now);
             if self.script().scenes.len() < self.script().chapter_starts.len() {
                 let scene = self.lab.cluster_summary();
@@ -162,6 +174,10 @@ impl<'a> LessonRunner<'a> {
 
     /// Plays the current step as far as it goes now. Returns whether the lesson has moved.
     fn try_complete_step(&mut self) -> bool {
+        if let StepProgress::Refreshing { detail, wording, .. } = self.script().progress.clone() {
+            return self.poll_refreshing_text(detail, wording);
+        }
+
         let commands_done = self.script().progress.command_or_attempt_index();
         let is_watching = matches!(self.script().progress, StepProgress::Watching { .. });
         if self.current_step().is_solution && !self.is_left_to_the_learner() {
@@ -264,6 +280,9 @@ impl<'a> LessonRunner<'a> {
         if self.has_step_failed() {
             self.script_mut().mistake = None;
         }
+        if result.ok && self.current_step().is_text() {
+            self.begin_text_screen(self.script().at);
+        }
 
         let script = self.script_mut();
         script.results.push(result);
@@ -282,6 +301,11 @@ impl<'a> LessonRunner<'a> {
     fn fail_step_and_end_lesson(&mut self, why: String) -> bool {
         self.finish_step(false, why);
         self.end_lesson_early()
+    }
+
+    /// Like [`Self::fail_step_and_end_lesson`], but first offers a rebuild if the user may be the cause.
+    fn fail_step_or_offer_rebuild(&mut self, why: String) -> bool {
+        !self.offer_rebuild_for_detour(&why) && self.fail_step_and_end_lesson(why)
     }
 
     /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they

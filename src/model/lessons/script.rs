@@ -13,6 +13,7 @@ use crate::{NodeName, OpId, Stamp};
 
 mod bookmark;
 pub(crate) mod debrief;
+mod detour;
 mod disclosure;
 mod drill;
 mod experiment;
@@ -26,6 +27,8 @@ mod pace;
 mod query;
 mod question;
 mod repair_check;
+mod revision;
+mod screens;
 mod side_effect;
 mod statements;
 mod step;
@@ -34,6 +37,7 @@ mod typed;
 
 pub use bookmark::{Bookmark, SavedResult};
 pub use debrief::{RepairCosts, ShortestRepair};
+pub use detour::DetourCommand;
 pub use disclosure::Disclosure;
 pub use drill::Drill;
 pub use experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
@@ -46,6 +50,8 @@ pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
 pub use question::{HiddenEntries, QuizQuestion};
 pub use repair_check::RepairTest;
+pub use revision::{Outdated, Revision};
+pub use screens::{ScreenWait, TextMoment, TextScreen};
 pub use side_effect::SideEffect;
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
@@ -78,6 +84,14 @@ pub enum StepProgress {
         /// Since when the condition has held without a break.
         held: Option<Stamp>,
     },
+    /// Nobody is reading its text, which only waits for its screen to be up to date.
+    Refreshing {
+        /// When the step began.
+        since: Stamp,
+        /// What its [`StepResult`] will have.
+        detail: String,
+        wording: String,
+    },
 }
 
 impl StepProgress {
@@ -89,7 +103,8 @@ impl StepProgress {
             | Self::Asking(since)
             | Self::AwaitingLearner(since)
             | Self::Running { since, .. }
-            | Self::Watching { since, .. } => Some(since),
+            | Self::Watching { since, .. }
+            | Self::Refreshing { since, .. } => Some(since),
         }
     }
 
@@ -133,6 +148,11 @@ pub struct Script {
     pub steps: Vec<Step>,
     /// Whether texts wait for the user.
     pub interactive: bool,
+    /// Whether the user is presenting it to a class. Their detours are never mistakes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_presenter: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub screen_wait: ScreenWait,
     /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
     pub progress: StepProgress,
@@ -148,8 +168,31 @@ pub struct Script {
     pub hints_taken: usize,
     /// The earlier text that the user went back to.
     pub reread: Option<usize>,
+    /// Whether the lab around this script is the one from that text's time. See [`crate::Lab::with_earlier_screen`].
+    #[serde(skip)]
+    pub has_earlier_screen: bool,
+    /// When each text was on the screen, oldest first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub text_moments: Vec<TextMoment>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub text_screen: Option<TextScreen>,
+    /// Whether the lesson has run SQL since the watched query was last read on its request.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_unwatched_sql: bool,
+    /// When it has asked for such a reading, before it takes a server down.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_rows_asked_at: Option<Stamp>,
     /// The jump in progress.
     pub jump: Option<Jump>,
+    /// The step for which the cluster was last rebuilt.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rebuilt_to: Option<usize>,
+    /// The user's changes since then that the lesson offers to take back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub detour: Vec<DetourCommand>,
+    /// Whether a change of the file has made the cluster outdated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outdated: Option<Outdated>,
     /// What was wrong with the last result of repeated SQL.
     pub last_mismatch: Option<String>,
     /// The furthest step that was reached.
@@ -323,6 +366,14 @@ impl Script {
 
     pub fn current_step(&self) -> Option<&Step> {
         self.steps.get(self.at)
+    }
+
+    /// The current step's commands. In a turn, they name the server that `primary` stood for when the turn began.
+    pub fn current_commands(&self) -> &[Command] {
+        match self.current_step() {
+            Some(step) if self.goal.turn_commands.is_empty() => step.commands(),
+            _ => &self.goal.turn_commands,
+        }
     }
 
     /// Makes a step the current one, not yet started.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::cluster::journal::JournalEntry;
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::lessons::condition::{Condition, Metric, QuantityValue};
-use crate::lessons::script::{Script, Step, StepProgress};
+use crate::lessons::script::{Script, Step, StepProgress, TextMoment};
 use crate::{Lab, Model, Shared};
 
 impl Lab {
@@ -70,6 +70,7 @@ impl Lab {
         let was_passed = script.at > step;
         script.at = step;
         script.reread = None;
+        script.jump = None;
         script.interactive = true;
         script.hints = 0;
         if let Some(result) = script.results.get(step) {
@@ -84,6 +85,37 @@ impl Lab {
         };
         ops.retain(|_, op| !was_passed || op.since < *now);
         lab
+    }
+
+    /// The lab with the text of this moment on the screen. It must be the lab from the moment's time.
+    #[must_use]
+    pub fn snapshot_at_moment(&self, moment: &TextMoment) -> Self {
+        // A later revision may have renumbered the step, and texts that nobody read can share their time.
+        let moments = self.shared.script.iter().flat_map(|script| &script.text_moments);
+        let of_same_time = moments.filter(|own| own.since == moment.since);
+        let own = of_same_time.max_by_key(|own| own.step == moment.step);
+        own.map_or_else(|| self.clone(), |own| self.snapshot_at_lesson_step(own.step))
+    }
+
+    /// The screen for going back to an earlier text: the `earlier` lab from that text's time, with the present lesson.
+    /// So it has the latest words, and hides whatever the current task or question hides.
+    #[must_use]
+    pub fn with_earlier_screen(&self, mut earlier: Self) -> Self {
+        let Some(mut script) = self.shared.script.clone() else {
+            return self.clone();
+        };
+
+        // Since then, a rebuild may have run the statements again, and a revision may have renumbered their steps.
+        let step = script.steps_behind_shown_text().start;
+        let statements = earlier.shared.script.as_ref().map(Script::statements_before_shown_text);
+        script.statements = statements.unwrap_or_default().to_vec();
+        for statement in &mut script.statements {
+            statement.step = step;
+        }
+
+        script.has_earlier_screen = true;
+        earlier.shared.script = Some(script);
+        earlier
     }
 
     /// A redacted copy, without the journal entries, running commands and results of SQL and steps whose text

@@ -28,6 +28,8 @@ pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Resume(_)
+        | Msg::Revise(_)
+        | Msg::WatchRead(..)
         | Msg::Queried(..)
         | Msg::Slept(_)
         | Msg::ShellOpened

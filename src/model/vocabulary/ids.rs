@@ -53,8 +53,25 @@ pub struct WriteId {
 pub struct NodeName(String);
 
 impl NodeName {
+    /// It stands for the current primary wherever an existing node is expected.
+    pub const PRIMARY_ALIAS: &str = "primary";
+
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Reads a reference to an existing node, which may be `primary`. Unlike this, `parse` reads a name to give.
+    pub fn parse_reference(text: &str) -> Result<Self, BadNodeName> {
+        if text == Self::PRIMARY_ALIAS {
+            Ok(Self(text.to_owned()))
+        } else {
+            text.parse()
+        }
+    }
+
+    /// Whether it is the word `primary`, instead of a name.
+    pub fn is_primary_alias(&self) -> bool {
+        self.0 == Self::PRIMARY_ALIAS
     }
 }
 
@@ -64,8 +81,8 @@ impl NodeName {
 pub struct BadNodeName(String);
 
 fn name_rule(text: &str) -> &'static str {
-    if text == "primary" {
-        "commands use that word, so write the node's own name, such as p"
+    if text == NodeName::PRIMARY_ALIAS {
+        "that word stands for the current primary"
     } else if RESERVED.contains(&text) {
         "commands use that word"
     } else {
@@ -99,7 +116,7 @@ impl TryFrom<String> for NodeName {
     type Error = BadNodeName;
 
     fn try_from(text: String) -> Result<Self, BadNodeName> {
-        text.parse()
+        Self::parse_reference(&text)
     }
 }
 

@@ -6,7 +6,7 @@ use replab_model::cluster::old_rules::OldRule;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::Version::{ByCommand, ByEffect, V1, V2, V3, V5, V6};
+use self::Version::{ByCommand, ByEffect, V1, V2, V3, V5, V6, V7};
 
 /// The first message names its version in `rules`, since V2. Before that, only its lesson's flags show it.
 #[derive(Clone, Copy, PartialEq, PartialOrd, Deserialize)]
@@ -26,7 +26,7 @@ enum Version {
     V7,
 }
 
-const OLD_RULES: [(OldRule, RangeInclusive<Version>); 16] = [
+const OLD_RULES: [(OldRule, RangeInclusive<Version>); 17] = [
     (OldRule::RebuildsWithoutAsking, ByEffect..=ByEffect),
     (OldRule::BrokenStandbyFailsStep, ByEffect..=ByEffect),
     (OldRule::UnknownValueIsUnmet, ByCommand..=V1),
@@ -43,6 +43,7 @@ const OLD_RULES: [(OldRule, RangeInclusive<Version>); 16] = [
     (OldRule::ClusterEndsTurn, ByCommand..=V5),
     (OldRule::EarlyStopIsMissed, ByCommand..=V6),
     (OldRule::RefusalsHaveOtherWords, ByCommand..=V6),
+    (OldRule::DetoursAreKept, ByCommand..=V7),
 ];
 
 pub(super) fn set_old_rules(config: &mut Value) {

@@ -101,6 +101,14 @@ impl DryRun {
         self.knows_links && !self.may_be_broken && self.lab.iter().all(|model| model.faults().is_empty())
     }
 
+    /// The command with the primary's name instead of `primary`. None if that isn't certain.
+    pub(super) fn resolve_primary(&self, command: &Command) -> Option<Command> {
+        if command.has_primary_alias() && !self.knows_primary {
+            return None;
+        }
+        routing::resolve_primary(self.lab.first_group(), command).ok()
+    }
+
     /// Plays a command, even one that the lab would refuse. If it `may_fail`, its effect is unknown afterwards.
     pub(super) fn simulate_command(&mut self, command: &Command, may_fail: bool) {
         if self.is_under_patroni() {
@@ -116,6 +124,14 @@ impl DryRun {
             self.simulate_sql(sql);
             return;
         }
+        let Some(command) = &self.resolve_primary(command) else {
+            // It may have hit any node.
+            let guess = routing::resolve_primary(self.lab.first_group(), command).unwrap_or(command.clone());
+            if !guess.has_primary_alias() {
+                self.simulate_command(&guess, true);
+            }
+            return self.forget_servers();
+        };
 
         let facts = command.facts();
         let had_auto_failover = self.has_auto_failover();
@@ -184,7 +200,15 @@ impl DryRun {
     pub(super) fn assume_condition_holds(&mut self, condition: &Condition) {
         let word = condition.expected_word();
         self.has_waited = true;
-        match (condition.quantity_name(), condition.node(), word) {
+        let mut node = condition.node().cloned();
+        if node.as_ref().is_some_and(NodeName::is_primary_alias) {
+            node = self.lab.groups[0].primary.clone();
+            if !self.knows_primary {
+                return;
+            }
+        }
+
+        match (condition.quantity_name(), node.as_ref(), word) {
             ("state", Some(n), Some("frozen")) => self.modify_node(n, |node| node.state = NodeState::Frozen),
             ("state", Some(n), Some("down")) => self.modify_node(n, |node| node.state = NodeState::Exited(None)),
             ("state", Some(n), Some("running")) => self.modify_node(n, |node| node.state = NodeState::Running),

@@ -26,6 +26,7 @@ pub(super) fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Op
     if run.is_under_patroni() {
         return command.why_patroni_refuses();
     }
+    let command = &run.resolve_primary(command)?;
 
     // Commands across groups are validated against subscription status, which only servers know. `flow` itself checks
     // sessions.

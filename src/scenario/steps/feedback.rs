@@ -60,7 +60,7 @@ impl StepParser<'_, '_> {
         }
 
         let on = self.expand_vars(on)?;
-        let (node, span) = self.reader.parse(on)?;
+        let (node, span) = self.reader.parse_node(on)?;
         let text = text.text.trim().to_owned();
         let query = GoalQuery {
             name: None,

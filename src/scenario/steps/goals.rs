@@ -208,7 +208,7 @@ impl StepParser<'_, '_> {
         };
         let value = self.expand_vars(value)?.text;
         let on = self.expand_vars(query.text("on")?)?;
-        let (node, span) = self.reader.parse(on)?;
+        let (node, span) = self.reader.parse_node(on)?;
 
         let goal_query = GoalQuery {
             name,

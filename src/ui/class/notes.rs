@@ -163,9 +163,10 @@ fn describe_step(script: &Script, step_index: usize) -> Option<String> {
 
 fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
     match script.progress {
+        _ if script.offers_rebuild(now) => "waiting for Space, which rebuilds the cluster for this text",
         _ if script.fatal_step_index().is_some() => "stopped: it failed",
         _ if script.is_over() => "over",
-        _ if script.reread.is_some() => "rereading an earlier text",
+        _ if script.reread.is_some() => "showing an earlier text, with its screen",
         _ if script.is_fast_forwarding() => "fast-forwarding",
         _ if script.suspending_command(now).is_some() => "paused while the learner experiments; Space resets the lab",
         StepProgress::AwaitingLearner(_) => "waiting for the learner to do it; Space lets the lab do it",

@@ -1,4 +1,4 @@
-//! A class runs from one button: Space, or the PgDn that a presenter's remote sends.
+//! A lesson runs from one button: Space, or the PgDn that a presenter's remote sends. In a class, it does more.
 
 use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::{Script, Step};
@@ -22,12 +22,14 @@ pub(crate) enum PresenterStep {
 
 impl View {
     pub(crate) fn is_presenting(&self, script: &Script) -> bool {
-        self.class.is_some() && self.past.is_none() && !script.is_homework()
+        script.has_presenter && self.past.is_none()
     }
 
     pub(crate) fn presenter_step(&self, model: Model) -> Option<PresenterStep> {
         let script = model.shared.script.as_ref()?;
-        let is_off_course = script.shown_mistake(model.shared.now).is_some() || script.fatal_step_index().is_some();
+        let now = model.shared.now;
+        let is_off_course =
+            script.offers_rebuild(now) || script.shown_mistake(now).is_some() || script.fatal_step_index().is_some();
         if script.reread.is_some() || is_off_course {
             return None;
         }
@@ -78,14 +80,9 @@ impl View {
         script.steps[..script.at].iter().rfind(|step| step.is_text())
     }
 
-    /// The key that PgDn or PgUp stands for in a class. They still scroll the journal, and a text that has more pages.
+    /// The key that PgDn or PgUp stands for in a lesson. They still scroll the journal, and a text that has more pages.
     pub(crate) fn translate_page_key(&self, lab: &Lab, key: Key) -> Key {
-        let is_presenting = lab
-            .shared
-            .script
-            .as_ref()
-            .is_some_and(|script| self.is_presenting(script));
-        if !is_presenting || self.focus == Panel::Journal {
+        if lab.shared.script.is_none() || self.focus == Panel::Journal || self.past.is_some() {
             return key;
         }
 

@@ -2,11 +2,11 @@
 //! docs/reference/keys.md and the dispatch of keys (`input`) all read this table.
 
 use actions::{
-    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, heal_all,
-    leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom, open_history,
-    promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page, select_next_group,
-    selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_cut, toggle_freeze,
-    toggle_mouse_capture, toggle_replay_pause, toggle_zoom,
+    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, go_back_to_previous_text,
+    heal_all, keep_cluster, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step,
+    open_details_or_toggle_zoom, open_history, promote, report_learner_is_stuck, running_lesson, scroll_by_page,
+    select_next_group, selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_cut,
+    toggle_freeze, toggle_mouse_capture, toggle_replay_pause, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
 use replab_model::cluster::command::{
@@ -187,9 +187,12 @@ pub const TABLE: &[KeyBinding] = &[
         )
         .help("watch the console's last query, or another one, on all servers side by side; or stop watching"),
     Lesson
-        .new_binding(&[C(' '), C('.')], "next", Send(next_step))
+        .new_binding(&[C(' ')], "next", Send(next_step))
         .continuing_lesson()
-        .help("continue the lesson; in a class, also past a question, a task or the lesson's end"),
+        .help("continue, or put the cluster back after a detour; in a class, also pass a question or a task"),
+    Lesson
+        .new_binding(&[C('I')], "keep cluster", Send(keep_cluster))
+        .help("after a detour or a change of the file: continue on the cluster as it is, without rebuilding it"),
     Lesson
         .new_binding(
             DIGITS,
@@ -204,8 +207,8 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[Key::F4], "test", Send(test_repair))
         .help("test your repair, which may restart servers"),
     Lesson
-        .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
-        .help("go back to the previous text"),
+        .new_binding(&[Key::Backspace], "go back", Send(go_back_to_previous_text))
+        .help("show the previous text with the screen as it was; Esc returns to the live cluster"),
     Lesson
         .new_binding(
             &[C('['), C(']')],
@@ -239,10 +242,10 @@ pub const TABLE: &[KeyBinding] = &[
         .help("the next node, entry or line"),
     Navigation
         .new_binding(&[Key::PageUp], "page up", Navigate(|m, v| scroll_by_page(m, v, -1)))
-        .help("page up; during a lesson, scrolls the lesson's text; in a class, then goes back"),
+        .help("page up; during a lesson, scroll its text, and then go back like Backspace"),
     Navigation
         .new_binding(&[Key::PageDown], "page down", Navigate(|m, v| scroll_by_page(m, v, 1)))
-        .help("page down; during a lesson, scrolls the lesson's text; in a class, then continues"),
+        .help("page down; during a lesson, the same as Space"),
     Navigation
         .new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000)))
         .help("the first one"),

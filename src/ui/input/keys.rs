@@ -143,6 +143,8 @@ pub enum QuitMode {
     Keep,
     /// It is removed, and the lesson of this name opens.
     Next(String),
+    /// It is removed, and the same lesson opens in a new lab, at the text with this number.
+    Reopen(usize),
     /// It is removed, and the start screen opens.
     Start,
 }
@@ -158,6 +160,8 @@ pub enum Seek {
     Step,
     /// To the next thing that a user or a lesson did, or the one before.
     Mark { forward: bool },
+    /// To the lesson's next text, or the one before.
+    Text { forward: bool },
     /// Faster or slower.
     Pace { faster: bool },
     /// To the beginning.

@@ -29,12 +29,13 @@ impl View {
 
     /// Whether the SQL console or a shell is open, with or without the keys.
     pub(crate) fn has_open_console(&self) -> bool {
-        self.sql.node.is_some() || self.shown_shell().is_some()
+        (self.sql.node.is_some() && !self.shows_earlier_text) || self.shown_shell().is_some()
     }
 
     /// Whether the keys go to whichever of those two is open.
     pub(crate) fn is_console_focused(&self) -> bool {
-        self.focus == Panel::Console && self.windows.is_empty() && self.past.is_none() && !self.is_console_displaced
+        let is_live = self.past.is_none() && !self.shows_earlier_text;
+        self.focus == Panel::Console && self.windows.is_empty() && is_live && !self.is_console_displaced
     }
 
     /// Whether letters are typed, and so aren't the lab's keys.

@@ -16,7 +16,7 @@ use crate::next_lesson::NextLesson;
 use crate::panels::shop;
 use crate::text::{markdown, metrics, prose};
 use crate::theme::Theme;
-use crate::view::{Panel, View};
+use crate::view::{Medium, Panel, View};
 use crate::widgets;
 use crate::widgets::rows::Shortfall;
 
@@ -28,6 +28,7 @@ pub(crate) mod mentions;
 mod mistake;
 mod next;
 pub mod page_text;
+mod rebuild;
 mod repair_check;
 pub(crate) mod sql_answers;
 pub(crate) mod text;
@@ -129,6 +130,17 @@ impl LessonPage {
 
 fn narration_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
+    // The texts that a jump passes would only flicker.
+    if script.is_fast_forwarding() {
+        let Some(mut at) = script.text_of_jump() else {
+            return Vec::new();
+        };
+        // A class may not have seen the explanation yet.
+        if script.has_presenter && view.explained_step != Some(at) {
+            at = script.steps[at].revealed_question_index().unwrap_or(at);
+        }
+        return markdown::render(&text::step_markdown(script, &script.steps[at].kind), width, theme);
+    }
     if let Some(previous) = view.text_before_explanation(script) {
         return markdown::render(&text::step_markdown(script, &previous.kind), width, theme);
     }
@@ -150,7 +162,22 @@ fn narration_lines(script: &Script, model: Model, width: usize, view: &View) -> 
         }
     }
 
-    if script.is_text_stale(model.shared.now) && script.reread.is_none() {
+    // On a slide, an answer must make sense by itself.
+    if view.medium == Medium::Slide
+        && let Some(asked_at) = script.displayed_text_step().and_then(Step::revealed_question_index)
+        && let Some(question) = script.question_at_step(asked_at)
+    {
+        let answer = format!(
+            "{}\n\n✔ **{}**\n\n{}",
+            question.text,
+            question.correct_choice(),
+            question.why
+        );
+        lines = markdown::render(&answer, width, theme);
+    }
+
+    let now = model.shared.now;
+    if script.is_text_stale(now) && script.reread.is_none() && !script.offers_rebuild(now) {
         for span in lines.iter_mut().flat_map(|line| &mut line.spans) {
             span.style = theme.dim.crossed_out();
         }
@@ -241,7 +268,9 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
     let Some(script) = &model.shared.script else { return 0 };
     let corner = position_corner_note(script, theme);
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
-    let chapter = script.chapter_of(script.current_index()).map(|(_, name)| name);
+    let target = script.jump.as_ref().map(|jump| jump.to);
+    let shown_step = script.reread.or(target).unwrap_or(script.current_index());
+    let chapter = script.chapter_of(shown_step).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
 
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
@@ -294,7 +323,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
         ""
     };
     let mut below = below.intersection(area);
-    if page.has_rule {
+    if page.has_rule && (view.medium != Medium::Slide || has_prompts || !page.foot.is_empty()) {
         let rule = format!("{legend:─<width$}", width = usize::from(text.width));
         below = widgets::lines(buf, below, [Line::styled(rule, theme.border)]);
     }
@@ -303,7 +332,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
 }
 
 fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
-    let (number, total) = script.page_number_and_total();
+    let (mut number, total) = script.page_number_and_total();
+    if let Some(jump) = &script.jump {
+        number = script.page_number_of_step(jump.to);
+    }
     let step = span!(theme.dim; "text {number} of {total}");
     let is_auto = script.autoplay_since.is_some() && !script.is_over();
     if is_auto {
@@ -337,12 +369,15 @@ fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let mut items = repair_check::items(script, view);
-    for (is_met, text) in goal::parts(script, model, view) {
-        if is_met {
-            items.push(("✔\u{a0}", theme.good, text));
-        } else {
-            items.push(("○\u{a0}", theme.warn, text));
+    let mut items = Vec::new();
+    if script.reread.is_none() {
+        items = repair_check::items(script, view);
+        for (is_met, text) in goal::parts(script, model, view) {
+            if is_met {
+                items.push(("✔\u{a0}", theme.good, text));
+            } else {
+                items.push(("○\u{a0}", theme.warn, text));
+            }
         }
     }
 
@@ -410,6 +445,9 @@ fn footer_lines(
     if let Some(mistake) = script.shown_mistake(model.shared.now) {
         return (mistake::offer_lines(mistake, model, width, view), 0);
     }
+    if script.is_fast_forwarding() {
+        return (next::next_action_lines(script, model, width, view), 0);
+    }
 
     let mut lines = metric_lines(script, model, width, view);
     if matches!(model.shared.exam, Some((_, Grade::Running, _))) {
@@ -430,34 +468,11 @@ fn footer_lines(
         lines.extend(error);
     }
 
-    // The last check is shown only if it failed. It gets more lines if the lesson stopped for it, because the text
-    // above no longer applies then.
-    let is_check = |step: &Step| !step.is_text() && (step.has_check() || matches!(step.kind, StepKind::Wait { .. }));
-    let last_check = script
-        .steps
-        .iter()
-        .zip(&script.results)
-        .rev()
-        .find(|(step, result)| !result.ok || is_check(step));
-    if let Some((step, result)) = last_check
-        && !result.ok
-    {
-        let max_lines = if script.fatal_step_index().is_some() {
-            usize::from(height.saturating_sub(5).max(1))
-        } else {
-            ERROR_LINES_MAX
-        };
-        let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.describe(step))], width, 2);
-        prose::truncate_lines(&mut evidence, max_lines, width);
-        lines.extend(evidence);
-    }
-
-    if !script.is_over()
-        && let Some(error) = &script.last_error
-    {
-        let mut error = prose::wrap_spans(&[span!(theme.bad; "✖ {error}")], width, 2);
-        prose::truncate_lines(&mut error, ERROR_LINES_MAX, width);
-        lines.extend(error);
+    lines.extend(rebuild::file_error_lines(width, view));
+    let offers_rebuild = script.offers_rebuild(model.shared.now);
+    let is_on_course = script.reread.is_none() && !offers_rebuild;
+    if is_on_course {
+        lines.extend(error_lines(script, area, theme));
     }
 
     // The key line offers the recipes too, so they don't push the last text, or a recipe's steps, off the screen.
@@ -466,7 +481,7 @@ fn footer_lines(
     if !(has_priority && is_full) {
         lines.extend(related_recipes_lines(script, width, view));
     }
-    if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
+    if is_on_course && script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
         lines.push(Line::styled(
             "▲ Out of date: the cluster has changed since.",
             theme.warn,
@@ -474,6 +489,7 @@ fn footer_lines(
     }
 
     match (script.fatal_step_index(), script.reread) {
+        _ if offers_rebuild => lines.extend(rebuild::offer_lines(script, model, width, view)),
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
         (None, None) if script.is_over() => {
             if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
@@ -503,6 +519,38 @@ fn footer_lines(
     let (sql, shortfall) = sql_answers::statement_lines(script, model, (width, spare), theme);
     lines.splice(sql_position..sql_position, sql);
     (lines, shortfall)
+}
+
+/// The last check if it has failed, and what was wrong with the last attempt at the current step.
+fn error_lines(script: &Script, area: Rect, theme: &Theme) -> Vec<Line<'static>> {
+    let wrapped = |text: &str, max_lines: usize| {
+        let width = usize::from(area.width);
+        let mut lines = prose::wrap_spans(&[span!(theme.bad; "✖ {text}")], width, 2);
+        prose::truncate_lines(&mut lines, max_lines, width);
+        lines
+    };
+
+    let mut lines = Vec::new();
+    let is_check = |step: &Step| !step.is_text() && (step.has_check() || matches!(step.kind, StepKind::Wait { .. }));
+    let mut ended = script.steps.iter().zip(&script.results);
+    if let Some((step, result)) = ended.rfind(|(step, result)| !result.ok || is_check(step))
+        && !result.ok
+    {
+        // It gets more lines if the lesson stopped for it, because the text above no longer applies then.
+        let max_lines = if script.fatal_step_index().is_some() {
+            usize::from(area.height.saturating_sub(5).max(1))
+        } else {
+            ERROR_LINES_MAX
+        };
+        lines = wrapped(&result.describe(step), max_lines);
+    }
+
+    if !script.is_over()
+        && let Some(error) = &script.last_error
+    {
+        lines.extend(wrapped(error, ERROR_LINES_MAX));
+    }
+    lines
 }
 
 /// A line with the titles of the related recipes, and the key that shows them.

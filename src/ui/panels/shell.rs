@@ -177,7 +177,7 @@ impl ShellPane {
 impl View {
     /// The shell in the pane. The past has no pane.
     pub fn shown_shell(&self) -> Option<&ShellScreen> {
-        if self.past.is_some() {
+        if self.past.is_some() || self.shows_earlier_text {
             return None;
         }
         let node = self.shell.shown.as_ref()?;
@@ -334,12 +334,10 @@ pub(crate) fn key_hints(shell: &ShellScreen, model: Model, view: &View) -> Vec<(
     match &model.shared.script {
         _ if shell.ended.is_some() => add("Enter", "closes the pane; then $ starts a new shell"),
         Some(script) => {
+            let now = model.shared.now;
+            let rebuilds = script.shown_mistake(now).is_some() || script.offers_rebuild(now);
             match view.shell.expected_key {
-                ExpectedKey::Space
-                    if shell.is_at_empty_prompt() && script.shown_mistake(model.shared.now).is_some() =>
-                {
-                    add("Space", "rebuilds the lab");
-                }
+                ExpectedKey::Space if shell.is_at_empty_prompt() && rebuilds => add("Space", "rebuilds the lab"),
                 ExpectedKey::Space if shell.is_at_empty_prompt() => add("Space", "continues"),
                 ExpectedKey::Digit if shell.is_at_empty_prompt() => add("1-9", "answers"),
                 ExpectedKey::Space | ExpectedKey::Digit => add("Ctrl-C", "clears the line for the lesson"),

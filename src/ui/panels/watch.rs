@@ -14,7 +14,7 @@ use replab_model::vocabulary::text::singular_or_plural;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
-use crate::view::{Panel, View};
+use crate::view::{Medium, Panel, View};
 use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, draw_text_at, node_badge};
 
@@ -67,7 +67,12 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) -> Sh
     lines.push((Importance::Heading, TableLine::Names));
     lines.push((heading_if(has_ages || keeps_labels, COLUMN_NAMES), TableLine::Notes));
     let are_identical = !comparison.rows.iter().any(ComparedRow::differs);
-    lines.extend(table.row_lines(are_identical && is_about_rows(lab)));
+    let max_earlier = if view.medium == Medium::Slide {
+        1
+    } else {
+        MAX_EARLIER_VALUES
+    };
+    lines.extend(table.row_lines(are_identical && is_about_rows(lab), max_earlier));
 
     if let Some((server, error)) = comparison
         .servers
@@ -219,7 +224,7 @@ impl<'a> Table<'a> {
     }
 
     /// Each row, followed by its earlier values.
-    fn row_lines(&self, are_all_essential: bool) -> Vec<(Importance, TableLine<'a>)> {
+    fn row_lines(&self, are_all_essential: bool, max_earlier: usize) -> Vec<(Importance, TableLine<'a>)> {
         let mut lines = Vec::new();
         for row in &self.comparison.rows {
             let importance = match row {
@@ -231,7 +236,7 @@ impl<'a> Table<'a> {
             lines.push((importance, TableLine::Row(row)));
 
             let changes = self.cells(row).map(|cell| cell.earlier.len()).max().unwrap_or(0);
-            for back in 0..changes.min(MAX_EARLIER_VALUES) {
+            for back in 0..changes.min(max_earlier) {
                 lines.push((Importance::Detail(back), TableLine::Earlier(row, back)));
             }
         }

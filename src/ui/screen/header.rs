@@ -91,8 +91,10 @@ impl<'a> Status<'a> {
     fn state_line(&self, width: u16, view: &View) -> Line<'static> {
         let theme = &view.theme;
         if self.is_secret(view) {
-            let text = if view.hides_panels(self.model) {
+            let text = if self.model.shared.disclosure().hides_panels && view.hides_panels(self.model) {
                 "the panels are hidden"
+            } else if view.hides_panels(self.model) {
+                "this text hasn't been on the screen yet"
             } else {
                 ""
             };

@@ -11,8 +11,7 @@ use replab_model::lessons::script::{HighlightTarget, Script};
 use crate::panels::topology;
 use crate::screen::layout::ScreenLayout;
 use crate::text::prose;
-use crate::theme::Theme;
-use crate::view::{Panel, View};
+use crate::view::{Medium, Panel, View};
 use crate::widgets;
 
 /// Characters of a frame, and the double line that replaces each of them.
@@ -32,7 +31,9 @@ pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
     let area = |target: &HighlightTarget| match target {
-        HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
+        HighlightTarget::Node(name) => {
+            cluster.and_then(|area| topology::node_area(area, lab, view, lab.groups[0].resolve_name(name)))
+        }
         HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
     };
 
@@ -47,8 +48,9 @@ pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
     (areas, unplaced)
 }
 
-pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], screen: &ScreenLayout, theme: &Theme) {
-    let style = theme.highlight;
+pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], screen: &ScreenLayout, view: &View) {
+    let style = view.theme.highlight;
+    let has_labels = view.medium != Medium::Slide;
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let lesson = screen.pane(Panel::Lesson).map_or_default(|pane| pane.area);
     for area in areas {
@@ -61,8 +63,12 @@ pub(crate) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], screen: &ScreenL
         // A server without a box has no frame.
         if area.height > 2 {
             mark_frame(buf, area, lesson, style);
-        } else {
-            mark_row(buf, area, style);
+            if has_labels {
+                label_frame(buf, area, style);
+            }
+        } else if !has_labels || !label_row(buf, area, style) {
+            // The first column is for marks.
+            buf[(area.x, area.y)].set_symbol("▶").set_style(style);
         }
     }
 }
@@ -79,7 +85,10 @@ fn mark_frame(buf: &mut Buffer, area: Rect, lesson: Rect, style: Style) {
             cell.set_symbol(line).set_style(style);
         }
     }
+}
 
+fn label_frame(buf: &mut Buffer, area: Rect, style: Style) {
+    let inside = widgets::inside_border(area);
     let below = area.bottom() - 1;
     let above = area.y;
     let labels = [
@@ -96,7 +105,8 @@ fn mark_frame(buf: &mut Buffer, area: Rect, lesson: Rect, style: Style) {
     }
 }
 
-fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
+/// Returns whether there was room for the label.
+fn label_row(buf: &mut Buffer, area: Rect, style: Style) -> bool {
     let text = " ◀ here ";
     let position = area
         .rows()
@@ -104,10 +114,8 @@ fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
         .find_map(|row| label_position(buf, area, row.y, text, " "));
     if let Some(at) = position {
         widgets::line(buf, at, Line::styled(text, style));
-    } else {
-        // The first column is for marks.
-        buf[(area.x, area.y)].set_symbol("▶").set_style(style);
     }
+    position.is_some()
 }
 
 /// The last position in a row, within the columns of `area`, where a text covers only cells with this symbol.

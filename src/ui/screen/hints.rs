@@ -53,7 +53,11 @@ const PROMOTE: Key = Key::Char('p');
 /// Draws the keys of `MAIN` and `LAST`, and as many others as fit. Until the lab is live, only quitting is offered.
 pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let is_live = model.shared.stage == LabStage::Live;
-    let last_keys = if is_live { &LAST[..] } else { &LAST[1..] };
+    let last_keys = if is_live && !view.shows_earlier_text {
+        &LAST[..]
+    } else {
+        &LAST[1..]
+    };
     let last: Vec<Span> = hints_for(last_keys, model, view).flat_map(|hint| hint.spans).collect();
 
     // The two blanks after the last key may be cut off.

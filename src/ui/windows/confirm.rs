@@ -8,7 +8,7 @@ use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
 use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
-use replab_model::commands::routing::group_named_by;
+use replab_model::commands::routing::{group_named_by, resolve_primary};
 use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_model::{Lab, LabStage, Model, Node};
 
@@ -307,6 +307,7 @@ fn describe_unasked(model: Model, command: &Command) -> String {
     let reason = match script.and_then(Script::expected_command) {
         Some(wanted) if wanted.shell_script().is_none() => format!("The lesson asks for {wanted}, not for this."),
         _ if script.is_some_and(Script::has_open_task) => "This changes the cluster.".to_owned(),
+        _ if script.is_some_and(Script::allows_detour) => "Afterwards, Space can put the cluster back.".to_owned(),
         _ => "The lesson didn't ask for this.".to_owned(),
     };
     if needs_confirmation(model, command) {
@@ -318,6 +319,7 @@ fn describe_unasked(model: Model, command: &Command) -> String {
 impl View {
     /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+        let command = resolve_primary(model, &command)?;
         check_admission(model, &command)?;
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
@@ -339,11 +341,12 @@ impl View {
         Ok(None)
     }
 
-    /// Submits the command of a key. In a lesson, one that changes something must fit the step, or be confirmed: the key
-    /// may be a letter of a shell command that is being typed without a shell.
+    /// Submits the command of a key. A learner's command that changes something must fit the step, or be confirmed: the
+    /// key may be a letter of a shell command that is being typed without a shell.
     pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         let fits_step = is_asked_for(model, &command) || has_verb_of_solution(model, &command);
-        if model.shared.script.is_none() || fits_step || command.facts().read_only {
+        let is_free = model.shared.script.as_ref().is_none_or(|script| script.has_presenter);
+        if is_free || fits_step || command.facts().read_only {
             return self.submit(model, command);
         }
 

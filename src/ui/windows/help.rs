@@ -12,7 +12,7 @@ use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::next_steps::next_steps;
 use crate::input::keys::Key;
 use crate::marks;
-use crate::past::{PAST, usable_keys};
+use crate::past::{seek_bindings, usable_keys};
 use crate::text::glossary::{self, Term};
 use crate::text::{markdown, prose};
 use crate::theme::Theme;
@@ -119,7 +119,7 @@ impl HelpWindow {
     }
 
     fn time_travel_entries(&self, past: &Past) -> Vec<HelpEntry> {
-        let moves = PAST.iter().map(|row| HelpEntry {
+        let moves = seek_bindings(past.has_texts).map(|row| HelpEntry {
             group: "Time travel",
             keys: join_key_names(row.keys),
             label: row.label,
@@ -130,7 +130,7 @@ impl HelpWindow {
         let others = self
             .rows
             .iter()
-            .map(|row| (row, usable_keys(row, past.live)))
+            .map(|row| (row, usable_keys(row, past)))
             .filter(|(_, keys)| !keys.is_empty());
         moves
             .chain(others.map(|(row, keys)| help_entry_for(row, join_key_names(&keys), None)))

@@ -12,8 +12,8 @@ use crate::support::phrases::{self, fill};
 use crate::support::screen::{lab_seconds, text_number};
 use crate::support::terminal::Terminal;
 
-const PAGE_DOWN: &str = "\x1b[6~";
-const PAGE_UP: &str = "\x1b[5~";
+pub const PAGE_DOWN: &str = "\x1b[6~";
+pub const PAGE_UP: &str = "\x1b[5~";
 const PROJECTOR: (u16, u16) = (120, 30);
 
 /// The number of the text, and the line with which the lesson waits for a key.

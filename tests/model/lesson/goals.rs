@@ -58,7 +58,7 @@ impl Lab {
         assert!(matches!(mistake, Some(MistakeKind::StepFailed(_))), "{mistake:?}");
         assert_eq!(self.actions, []);
 
-        self.key(self.script().retry());
+        self.key(Playback::Step(self.script().step_to_retry()));
         self.complete_reset();
     }
 

@@ -1,9 +1,13 @@
 //! A class runs from one button, and self-study and homework don't.
 
+use replab_model::Stamp;
+use replab_model::cluster::command::Command;
+use replab_model::lessons::script::Script;
 use replab_ui::View;
 use replab_ui::class::agenda::Agenda;
 use replab_ui::class::{ClassStatus, Schedule};
-use replab_ui::input::keys::{Intent, Key, QuitMode};
+use replab_ui::input::keys::{Intent, Key, QuitMode, Seek};
+use replab_ui::view::Past;
 
 use super::*;
 use crate::screens::{picture, press, view};
@@ -18,27 +22,40 @@ const TASK: &str = r#"step = [
     { solution = 1, do = "freeze s1" },
 ]"#;
 
-struct Class {
-    lab: Lab,
-    view: View,
+pub struct Class {
+    pub lab: Lab,
+    pub view: View,
 }
 
 impl Class {
-    fn new(steps: &str) -> Self {
+    pub fn new(steps: &str) -> Self {
         let lessons = [("one".to_owned(), 5), ("two".to_owned(), 5)];
         let class = Schedule::for_lessons(&lessons, None).into_iter().next();
+        let mut lab = Lab::live(steps, true);
+        lab.model.shared.script.as_mut().unwrap().has_presenter = true;
         Self {
-            lab: Lab::live(steps, true),
+            lab,
             view: View { class, ..view() },
         }
     }
 
-    fn screen(&mut self) -> String {
+    pub fn self_study(steps: &str) -> Self {
+        Self {
+            lab: Lab::live(steps, true),
+            view: view(),
+        }
+    }
+
+    pub fn script_mut(&mut self) -> &mut Script {
+        self.lab.model.shared.script.as_mut().unwrap()
+    }
+
+    pub fn screen(&mut self) -> String {
         self.view.sync_with_lesson(&self.lab.model);
         picture(&self.lab.model, &self.view, (80, 24))
     }
 
-    fn press(&mut self, key: Key) -> Vec<Intent> {
+    pub fn press(&mut self, key: Key) -> Vec<Intent> {
         self.screen();
         let intents = press(&mut self.view, &self.lab.model, key);
         if let [Intent::Play(playback)] = intents[..] {
@@ -107,15 +124,16 @@ fn a_long_text_scrolls_before_the_lesson_moves() {
 #[test]
 fn self_study_and_homework_need_their_answers_and_solutions() {
     for steps in [QUESTION, TASK] {
-        let mut self_study = Class::new(steps);
-        self_study.view.class = None;
-        let mut homework = Class::new(steps);
-        homework.lab.model.shared.script.as_mut().unwrap().is_student_copy = true;
+        let mut self_study = Class::self_study(steps);
+        let mut homework = Class::self_study(steps);
+        homework.script_mut().is_student_copy = true;
 
         for learner in [&mut self_study, &mut homework] {
-            assert_eq!(learner.press(Key::PageDown), []);
-            learner.press(Key::Char(' '));
-            assert_eq!(learner.press(Key::Char(' ')), []);
+            learner.press(Key::PageDown);
+            assert_eq!(learner.lab.script().at, if steps == QUESTION { 1 } else { 2 });
+            for key in [Key::PageDown, Key::Char(' '), Key::Char('.'), Key::Enter, Key::Esc] {
+                assert_eq!(learner.press(key), []);
+            }
         }
         let at = homework.lab.script().at;
         homework.lab.key(Playback::Pass);
@@ -188,4 +206,58 @@ fn an_output_does_not_appear_below_a_text_about_something_else() {
         let screen = class.screen();
         assert!(screen.contains("815") && screen.contains("Second"), "{screen}");
     }
+}
+
+#[test]
+fn the_other_buttons_of_a_remote_never_run_a_step() {
+    let steps = r#"step = [{ say = "One" }, { do = "kill p" }]"#;
+    for mut player in [Class::new(steps), Class::self_study(steps)] {
+        for key in [
+            Key::Char('.'),
+            Key::Char('b'),
+            Key::Esc,
+            Key::Tab,
+            Key::Enter,
+            Key::Other,
+        ] {
+            assert_eq!(player.press(key), [], "{key}");
+        }
+    }
+}
+
+#[test]
+fn the_recording_of_a_lesson_has_the_keys_of_the_lesson() {
+    let mut replay = Class::self_study(QUESTION);
+    replay.view.past = Some(Past {
+        at: Stamp(0),
+        end: Stamp(1),
+        playing: false,
+        speed: 0,
+        live: false,
+        has_texts: true,
+        marks: Vec::new(),
+        last_mark_text: String::new(),
+    });
+    for (keys, forward) in [
+        ([Key::Char(' '), Key::PageDown], true),
+        ([Key::Backspace, Key::PageUp], false),
+    ] {
+        for key in keys {
+            assert_eq!(replay.press(key), [Intent::Seek(Seek::Text { forward })]);
+        }
+    }
+    assert_eq!(replay.press(Key::Char('.')), []);
+    assert_eq!(replay.press(Key::Esc), []);
+}
+
+#[test]
+fn primary_names_the_current_primary_at_the_prompt_and_in_a_turn() {
+    let mut class = Class::self_study(r#"step = [{ do = "freeze primary", you = true }]"#);
+    let freeze: Command = "freeze p".parse().unwrap();
+    assert_eq!(class.lab.script().expected_command(), Some(&freeze));
+
+    for letter in ":freeze primary".chars() {
+        class.press(Key::Char(letter));
+    }
+    assert_eq!(class.press(Key::Enter), [Intent::Command(freeze)]);
 }

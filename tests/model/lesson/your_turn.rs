@@ -214,6 +214,7 @@ fn action_blocked_by_the_learner_waits() {
     let (id, _) = lab.actions.pop().unwrap();
     lab.frozen("s1");
     lab.done(id, Ok(OpOutput::Plain));
+    lab.key(Playback::KeepCluster);
     lab.key(Playback::Next);
     assert_eq!(
         (

@@ -3,6 +3,7 @@
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput};
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::{OpId, Stamp};
 use replab_recording::Header;
 use replab_recording::as_scenario::{ExtractedScenario, extract_scenario};
@@ -55,7 +56,7 @@ fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep 
 }
 
 #[test]
-fn commands_become_steps_with_the_pauses_around_them() {
+fn commands_become_steps_in_their_order_and_a_text_follows_what_was_watched() {
     let found = scenario_of(vec![
         (0, open()),
         (100, user_command("pause")),
@@ -81,21 +82,53 @@ fn commands_become_steps_with_the_pauses_around_them() {
         (5_900, user_command("resume")),
         (13_900, runs("p")),
     ]);
-    let entries = found.unwrap().draft.entries;
+    let (texts, steps) = texts_and_other_steps(found.unwrap());
+    assert_eq!(texts, [0, 4, 6]);
     assert_eq!(
-        entries,
+        steps,
         [
-            DraftStep::Pause(2_000),
             command_step(&["rate 50"], false, false),
-            DraftStep::Pause(900),
             command_step(&["commit on"], false, false),
-            DraftStep::Pause(100),
             command_step(&["kill s1", "kill p"], true, true),
-            DraftStep::Pause(2_000),
             command_step(&["resume"], false, false),
-            DraftStep::Pause(8_000),
             command_step(&["verify"], false, false),
             DraftStep::Expect("verdict != broken".into()),
+        ]
+    );
+}
+
+/// The positions of the texts, and all other steps.
+fn texts_and_other_steps(found: ExtractedScenario) -> (Vec<usize>, Vec<DraftStep>) {
+    let is_text = |step: &DraftStep| matches!(step, DraftStep::Say(_) | DraftStep::Observe { .. });
+    let mut steps = found.draft.entries;
+    let texts = (0..steps.len()).filter(|at| is_text(&steps[*at])).collect();
+    steps.retain(|step| !is_text(step));
+    (texts, steps)
+}
+
+#[test]
+fn a_typo_is_left_out_and_another_error_is_checked() {
+    let error = |code: &str| {
+        Ok(OpOutput::Sql(SqlResult {
+            error: Some((code.to_owned(), String::new())),
+            ..SqlResult::default()
+        }))
+    };
+    let found = scenario_of(vec![
+        (0, open()),
+        (400, runs("p")),
+        (400, runs("s1")),
+        (500, brought_up_message(0)),
+        (600, user_command("sql s1 DELTE FROM t")),
+        (610, done(1, error("42601"))),
+        (700, user_command("sql s1 DELETE FROM t")),
+        (710, done(2, error("25006"))),
+    ]);
+    assert_eq!(
+        texts_and_other_steps(found.unwrap()).1[..2],
+        [
+            command_step(&["sql s1 DELETE FROM t"], false, false),
+            DraftStep::Expect("sqlstate = 25006".into())
         ]
     );
 }

@@ -49,7 +49,6 @@ macro_rules! arguments_by_word {
 }
 
 arguments_by_from_str!(
-    NodeName,
     LinkEnd,
     LinkSelector,
     LinkDelay,
@@ -69,6 +68,12 @@ arguments_by_word!(
     PatroniSetting,
     ServiceAction
 );
+
+impl Argument for NodeName {
+    fn parse_argument(text: &str) -> Result<Self, String> {
+        Self::parse_reference(text).map_err(|why| why.to_string())
+    }
+}
 
 impl Argument for String {
     fn parse_argument(text: &str) -> Result<Self, String> {

@@ -191,7 +191,7 @@ fn parse_set(args: &str) -> Result<NodeCommand, ArgumentError> {
 
     let rest = rest.trim().trim_start_matches('=').trim();
     let (value, node) = if let Some((value, node)) = rest.rsplit_once(" on ")
-        && let Ok(node) = node.parse()
+        && let Ok(node) = NodeName::parse_reference(node)
     {
         (value.trim(), Some(node))
     } else {

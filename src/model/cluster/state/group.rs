@@ -124,6 +124,14 @@ impl Group {
         self.nodes.iter().filter(move |n| n.is_standby() && n.follows(node))
     }
 
+    /// The name itself, or the current primary's if it is the word `primary`.
+    pub fn resolve_name<'a>(&'a self, name: &'a NodeName) -> &'a NodeName {
+        match &self.primary {
+            Some(primary) if name.is_primary_alias() => primary,
+            _ => name,
+        }
+    }
+
     /// The node that the lab treats as the primary.
     pub fn primary_node(&self) -> Option<&Node> {
         self.primary.as_ref().and_then(|name| self.node(name))

@@ -34,7 +34,8 @@ pub struct Metric {
 impl Metric {
     /// Its value now.
     pub fn current_value(&self, model: Model) -> QuantityValue {
-        self.quantity.current_value(model, self.of.as_ref())
+        let argument = self.of.as_ref().map(|name| model.group.resolve_name(name));
+        self.quantity.current_value(model, argument)
     }
 
     /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any
@@ -77,7 +78,8 @@ impl Metric {
             QuantityValue::Unknown
         };
 
-        let words = self.describe(&value);
+        let argument = self.of.as_ref().map(|name| model.group.resolve_name(name));
+        let words = self.prefix_with_group_name(self.quantity.describe(argument, &value));
         match self.last_measured_at(model) {
             Some(at) => format!("{words}, at {}", at.format_elapsed()),
             None => words,
@@ -202,7 +204,9 @@ impl FromStr for Metric {
         };
         let of = match (quantity.of, argument) {
             (ArgumentKind::Lab, _) => None,
-            (ArgumentKind::Node, Some(node)) => Some(parse_name(node)?),
+            (ArgumentKind::Node, Some(node)) => {
+                Some(NodeName::parse_reference(node).map_err(|why| ConditionError(why.to_string()))?)
+            }
             (ArgumentKind::Case, Some(case)) => Some(parse_name(case)?),
             (ArgumentKind::Session, Some(session)) => Some(words::parse_session_name(session).map_err(ConditionError)?),
             (ArgumentKind::Node, None) => return Err(ConditionError(format!("`{name}` needs a node: {name}(s1)"))),

@@ -23,6 +23,7 @@ impl LessonRunner<'_> {
 
     /// Submits a lesson command, and returns its operations; the error says why it is refused.
     pub(super) fn submit_command(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
+        let command = &routing::resolve_primary(self.lab.first_group(), command)?;
         let left_before = self.lab.shared.decisions.left_to_follow();
         let (ops, effects) = routing::request_command(self.lab, command.clone(), CommandOrigin::Script)?;
         if left_before.is_some() && left_before == self.lab.shared.decisions.left_to_follow() {
@@ -44,13 +45,13 @@ impl LessonRunner<'_> {
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
         let Some(ops) = self.script().progress.submitted_ops() else {
-            return self.start_commands(commands);
+            return !self.waits_for_last_rows(commands) && self.start_commands(commands);
         };
 
         if self.is_in_progress(ops) {
             // A timeout ends the lesson even if the step may fail: a hung command has unknown effects on later steps.
             return match self.command_timeout_error(ops) {
-                Some(why) => self.fail_step_and_end_lesson(why),
+                Some(why) => self.fail_step_or_offer_rebuild(why),
                 None => false,
             };
         }
@@ -142,9 +143,8 @@ impl LessonRunner<'_> {
     /// The commands succeeded. A step that expects a refusal has failed by that.
     pub(super) fn on_action_succeeded(&mut self, detail: String) -> bool {
         match &self.current_step().refused {
-            Some(part) => {
-                self.fail_step_and_end_lesson(format!("nothing was refused; expected a refusal containing \"{part}\""))
-            }
+            Some(part) => self
+                .fail_step_or_offer_rebuild(format!("nothing was refused; expected a refusal containing \"{part}\"")),
             None if self.current_step().has_target_state() => {
                 self.script_mut().goal.readings.clear();
                 self.script_mut().progress = StepProgress::Watching {
@@ -173,7 +173,7 @@ impl LessonRunner<'_> {
             Some(part) if why.contains(&part) || has_other_words => {
                 self.finish_step(true, format!("refused, as expected: {why}"))
             }
-            Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
+            Some(part) => self.fail_step_or_offer_rebuild(format!("{why}; \"{part}\" was the expected reason")),
             None if is_learners_turn && may_try_again => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
                 self.script_mut().last_error = Some(why);

@@ -237,7 +237,7 @@ impl LessonRunner<'_> {
         };
 
         self.nodes()
-            .filter(|node| name.is_none_or(|name| node.name == *name))
+            .filter(|node| name.is_none_or(|name| node.name == *self.lab.groups[0].resolve_name(name)))
             .filter_map(excerpt_of)
             .collect()
     }

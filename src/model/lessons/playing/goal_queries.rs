@@ -4,7 +4,7 @@ use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::script::{FeedbackSource, GoalProgress, GoalQuery, QueryReading, QueryRun};
 use crate::vocabulary::text::{clip_chars, escape_control_chars};
-use crate::{Lab, Stamp};
+use crate::{Group, Lab, Stamp};
 
 /// The time between an answer and the next run of its query.
 const POLL_INTERVAL_MS: u64 = 700;
@@ -49,8 +49,10 @@ impl QueryReading {
     }
 
     /// The effect that runs the query, if it is due.
-    fn poll(&mut self, query: &GoalQuery, run: QueryRun) -> Option<Effect> {
-        self.start_if_due(run).then(|| Effect::Query(run, query.clone()))
+    fn poll(&mut self, query: &GoalQuery, run: QueryRun, group: &Group) -> Option<Effect> {
+        let node = group.resolve_name(&query.node).clone();
+        self.start_if_due(run)
+            .then(|| Effect::Query(run, GoalQuery { node, ..query.clone() }))
     }
 
     /// The first line of the answer as a sentence of feedback. NULL, an empty answer and an error give none.
@@ -79,7 +81,7 @@ impl LessonRunner<'_> {
                 index,
                 asked,
             };
-            if let Some(effect) = reading.poll(query, run) {
+            if let Some(effect) = reading.poll(query, run, &self.lab.groups[0]) {
                 self.effects.push(effect);
             }
         }
@@ -189,7 +191,7 @@ impl LessonRunner<'_> {
                         index: step.queries.len() + number,
                         asked,
                     };
-                    if let Some(effect) = reading.poll(query, run) {
+                    if let Some(effect) = reading.poll(query, run, &self.lab.groups[0]) {
                         self.effects.push(effect);
                     }
                     reading.sentence()

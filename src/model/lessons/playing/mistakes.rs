@@ -1,14 +1,14 @@
 //! Notices when the learner stops or promotes a server that the step didn't ask for, and has the cost of a mistake
 //! measured.
 //!
-//! Nothing here moves the lesson. The screen shows the mistake instead of the text.
+//! Nothing here moves the lesson. The screen shows the mistake instead of the text, unless it is a detour.
 
 use std::collections::BTreeMap;
 
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::messages::Effect;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepKind, StepProgress};
+use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, StepProgress};
 use crate::{Model, Node, NodeName};
 
 impl LessonRunner<'_> {
@@ -95,7 +95,7 @@ impl LessonRunner<'_> {
             };
             let is_promoted = *role == ExpectedRole::Standby && node.is_primary_now();
             let has_changed = is_promoted || node.is_down();
-            if !has_changed || self.is_planned(&node.name) || self.only_texts_remain() {
+            if !has_changed || self.is_planned(&node.name) || script.only_texts_remain() {
                 continue;
             }
 
@@ -127,14 +127,7 @@ impl LessonRunner<'_> {
                 promotes || fences || facts.effect_on(node).is_some() || command.promoted_standby() == Some(node)
             }
         };
-        self.script().is_learners_turn() && self.current_step().commands().iter().any(changes_node)
-    }
-
-    /// Whether only the lesson's closing texts remain, which say nothing about the cluster.
-    fn only_texts_remain(&self) -> bool {
-        let is_general =
-            |step: &Step| matches!(step.kind, StepKind::Say(_)) && step.highlights.is_empty() && step.show.is_empty();
-        self.script().steps[self.script().at..].iter().all(is_general)
+        self.script().is_learners_turn() && self.script().current_commands().iter().any(changes_node)
     }
 
     fn forget_undone_mistake(&mut self) {

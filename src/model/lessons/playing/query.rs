@@ -33,6 +33,9 @@ impl LessonRunner<'_> {
             if !is_overdue {
                 return false;
             }
+            if self.offer_rebuild_for_detour(&format!("{sql}: no answer after {waited} ms")) {
+                return false;
+            }
             return match &self.script().last_mismatch {
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
                 Some(why) => self.finish_step(false, format!("{why} after {waited} ms{logged}")),

@@ -66,7 +66,8 @@ fn resume_lesson(lab: &mut Lab) {
         StepProgress::Running { since, .. }
         | StepProgress::Reading(since)
         | StepProgress::Asking(since)
-        | StepProgress::AwaitingLearner(since) => {
+        | StepProgress::AwaitingLearner(since)
+        | StepProgress::Refreshing { since, .. } => {
             *since = now;
         }
         StepProgress::NotStarted => {}
@@ -78,20 +79,9 @@ fn resume_lesson(lab: &mut Lab) {
         *since = now;
     }
 
-    let caveat = if script.is_over() {
-        ""
-    } else {
-        "; it expects the cluster as you left it: [ rebuilds it"
-    };
-
-    lab.shared.add_entry(
-        JournalEntry::new(
-            EntryKind::Lesson,
-            Tone::Plain,
-            format!("back at the lesson \"{}\"{caveat}", script.title),
-        )
-        .by(Actor::User),
-    );
+    let text = format!("back at the lesson \"{}\"", script.title);
+    lab.shared
+        .add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
     lab.shared.script = Some(script);
 }
 
@@ -102,6 +92,9 @@ impl LessonRunner<'_> {
             Playback::Return => {}
             Playback::Next => self.go_to_next_text(),
             Playback::Back => self.go_to_previous_text(),
+            Playback::Present => self.return_to_current_text(),
+            Playback::KeepCluster => self.keep_cluster(),
+            Playback::StartAt(step) => self.start_at(step),
             Playback::Answer(choice) => self.answer_question(choice),
             Playback::Hint => self.show_next_hint(),
             Playback::Test => self.request_test(),
@@ -124,17 +117,46 @@ impl LessonRunner<'_> {
         };
     }
 
+    fn keep_cluster(&mut self) {
+        if self.script().can_keep_cluster(self.now()) {
+            self.script_mut().keep_cluster();
+        }
+    }
+
+    /// Jumps to a step. A cluster on which no step has run needs no reset.
+    fn start_at(&mut self, step: usize) {
+        let is_unused = self.script().started_at.is_none();
+        self.jump_unless_blocked(step.min(self.script().steps.len().saturating_sub(1)));
+        if is_unused && let Some(jump) = &mut self.script_mut().jump {
+            jump.reset = Some(Vec::new());
+        }
+    }
+
+    fn return_to_current_text(&mut self) {
+        let now = self.now();
+        let script = self.script_mut();
+        script.reread = None;
+        // The reading time restarts.
+        if let Some(since) = &mut script.autoplay_since {
+            *since = now;
+        }
+    }
+
     fn go_to_next_text(&mut self) {
         let now = self.now();
+        let offers_rebuild =
+            self.script().offers_rebuild(now) && !self.lab.shared.has_old_rule(OldRule::DetoursAreKept);
         let script = self.script_mut();
         let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
         if let Some(at) = script.reread {
             let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
-            script.reread = if next == script.latest_text_index() { None } else { next };
-            // The reading time restarts: the user comes from an earlier text.
-            if let Some(since) = &mut script.autoplay_since {
-                *since = now;
+            if next.is_none() || next == script.latest_text_index() {
+                self.return_to_current_text();
+            } else {
+                script.reread = next;
             }
+        } else if offers_rebuild {
+            self.jump_to_step(self.script().step_to_retry());
         } else if is_learners_turn && script.goal.is_already_reached {
             self.finish_step(true, "already done".to_owned());
         } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
@@ -238,6 +260,11 @@ impl LessonRunner<'_> {
 
     /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
     fn jump_to_step(&mut self, target_step: usize) {
+        if self.script().needs_new_lab() {
+            let why = "the file's cluster has changed, so the lesson needs a new lab: Space opens it";
+            return self.log_to_journal(Tone::Warn, why);
+        }
+
         let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
         let to = limit.map_or(target_step, |(limit, _)| limit);
         let caveat = limit.map_or(String::new(), |(_, obstacle)| {
@@ -269,7 +296,16 @@ impl LessonRunner<'_> {
         let is_text = |at: &usize| script.steps.get(*at).is_some_and(Step::is_text);
         script.skipped_texts.extend(passed.filter(is_text));
 
+        if script.outdated.take().is_some() {
+            for moment in &mut script.text_moments {
+                moment.is_outdated = true;
+            }
+        }
+
         script.jump = Some(Jump { to: target_step, reset });
+        script.rebuilt_to = Some(target_step);
+        script.detour.clear();
+        script.text_screen = None;
         script.go_to(0);
         script.results.clear();
         script.statements.clear();
@@ -295,7 +331,9 @@ impl LessonRunner<'_> {
     /// run the step again; a second failure stands. Returns whether it does.
     pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
-        let may_be_learners_fault = script.learner_acted && script.is_interactive();
+        // A presenter may have changed the cluster from outside the lab.
+        let may_have_acted = script.learner_acted || (script.has_presenter && script.rebuilt_to != Some(script.at));
+        let may_be_learners_fault = may_have_acted && script.is_interactive();
         if !may_be_learners_fault || script.showing_solution || script.has_given_up {
             return false;
         }
@@ -306,6 +344,11 @@ impl LessonRunner<'_> {
             self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
         }
         true
+    }
+
+    /// The same for the failures that always ended the lesson in older recordings.
+    pub(super) fn offer_rebuild_for_detour(&mut self, why: &str) -> bool {
+        !self.lab.shared.has_old_rule(OldRule::DetoursAreKept) && self.offer_rebuild_if_learner_acted(why)
     }
 
     /// What the lab did in older recordings, which must replay as they were played.

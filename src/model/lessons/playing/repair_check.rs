@@ -273,6 +273,10 @@ fn with_targets(mut experiment: Experiment, model: Model) -> Experiment {
         *name = newest.map(|backup| backup.name.clone());
     }
 
+    for node in experiment.nodes_mut() {
+        *node = model.resolve_name(node).clone();
+    }
+
     if let Experiment::NoWrites(nodes) = &mut experiment {
         nodes.retain(|node| {
             let faults = model

@@ -110,10 +110,7 @@ impl LessonRunner<'_> {
             }
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script().is_interactive() => {
-                self.log_to_journal(
-                    Tone::Warn,
-                    "the lab's solution didn't reach the goal from here; `[` restarts the chapter",
-                );
+                self.report_dead_end("the lab's solution didn't reach the goal from here");
                 self.script_mut().showing_solution = false;
                 self.keep_step_waiting(StepProgress::Watching {
                     since: self.now(),
@@ -121,6 +118,15 @@ impl LessonRunner<'_> {
                 })
             }
             WatchResult::Missed(evidence) => self.finish_missed_goal(evidence),
+        }
+    }
+
+    /// The lab can't solve the task on the cluster as it is. A presenter's remote has no `[`, so its button rebuilds.
+    fn report_dead_end(&mut self, why: &str) {
+        if self.script().has_presenter {
+            self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
+        } else {
+            self.log_to_journal(Tone::Warn, format!("{why}; `[` restarts the chapter"));
         }
     }
 
@@ -149,6 +155,9 @@ impl LessonRunner<'_> {
             });
         }
 
+        if self.script().has_presenter && self.script().showing_solution {
+            self.record_mistake(MistakeKind::StepFailed(why.clone()));
+        }
         self.log_to_journal(Tone::Warn, why);
         self.script_mut().showing_solution = false;
         self.script_mut().goal.was_missed = true;
@@ -179,6 +188,7 @@ impl LessonRunner<'_> {
         script.interfering_command = None;
         script.deviating_command = None;
         script.learner_acted = false;
+        script.detour.clear();
     }
 
     /// A drill isn't solved by losing acknowledged writes. Its learner can't run `verify`, so the lab does, unless the
@@ -284,7 +294,7 @@ impl LessonRunner<'_> {
             return;
         };
         if let Some(why) = self.why_goal_is_unreachable(first_step.saturating_sub(1)) {
-            self.log_to_journal(Tone::Warn, format!("{why}: `[` restarts the chapter"));
+            self.report_dead_end(&why.to_string());
             return;
         }
 

@@ -17,7 +17,7 @@ const HEALTHY_LAG_BYTES: u64 = 1 << 20;
 impl LessonRunner<'_> {
     pub(super) fn poll_task_step(&mut self) -> bool {
         if self.script().is_fast_forwarding() || self.lab.shared.has_old_rule(OldRule::TaskBeginsAtOnce) {
-            return self.finish_step(true, String::new());
+            return self.pass_text(String::new(), String::new());
         }
 
         if self.script().progress == StepProgress::NotStarted {
@@ -40,7 +40,7 @@ impl LessonRunner<'_> {
         if !self.coming_goal().experiments.is_empty() && !self.poll_baseline() {
             return false;
         }
-        self.finish_step(true, String::new())
+        self.pass_text(String::new(), String::new())
     }
 
     fn coming_goal(&self) -> &Step {

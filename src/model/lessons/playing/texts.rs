@@ -42,7 +42,7 @@ impl LessonRunner<'_> {
             return self.keep_step_waiting(StepProgress::Reading(self.now()));
         }
 
-        self.finish_with_summary(true, detail, wording)
+        self.pass_text(detail, wording)
     }
 
     /// Tracks the conditions while their text is shown. If a user's command broke one, the lesson is suspended until it
@@ -75,6 +75,6 @@ impl LessonRunner<'_> {
             return self.keep_step_waiting(StepProgress::Asking(self.now()));
         }
         self.script_mut().record_given_away();
-        self.finish_step(true, format!("{} choices", question.choices.len()))
+        self.pass_text(format!("{} choices", question.choices.len()), String::new())
     }
 }

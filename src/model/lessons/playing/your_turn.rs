@@ -6,7 +6,8 @@ use crate::cluster::command::{Command, Sql};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::Effect;
 use crate::cluster::old_rules::OldRule;
-use crate::lessons::playing::LessonRunner;
+use crate::commands::routing;
+use crate::lessons::playing::{LessonRunner, detours};
 use crate::lessons::script::{Script, Step, StepProgress};
 use crate::{Group, Lab, OpId};
 
@@ -14,26 +15,25 @@ use crate::{Group, Lab, OpId};
 /// action. Otherwise the cluster may no longer match the lesson, and the journal says what was expected and how to undo
 /// the command.
 pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
-    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
-        return;
-    };
-    let script = runner.script();
+    let Some(script) = lab.shared.lesson() else { return };
     if script.is_over() {
         return;
     }
 
+    // The lesson's texts and conditions are about its own query.
+    let is_watch = |command: &Command| command.facts().changes_watch;
+    let mut earlier_commands = script.steps.iter().take(script.at).flat_map(Step::commands);
+    let changes_lab = !command.facts().read_only || (is_watch(command) && earlier_commands.any(is_watch));
+
+    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
+        if changes_lab {
+            detours::record_command(&mut lab.shared, command, ops, undo.as_ref());
+        }
+        return;
+    };
+    let script = runner.script();
     let names = || runner.lab.groups.iter().flat_map(Group::node_names);
     let is_wanted = |wanted: &Command| wanted.is_equivalent(command, names());
-    let is_watch = |command: &Command| command.facts().changes_watch;
-
-    // The lesson's texts and conditions are about its own query.
-    let replaces_watch = is_watch(command)
-        && script
-            .steps
-            .iter()
-            .take(script.at)
-            .flat_map(Step::commands)
-            .any(is_watch);
     let is_expected = script.expected_command().is_some_and(is_wanted);
     let is_late =
         !runner.lab.shared.has_old_rule(OldRule::ClusterEndsTurn) && late_command(script).is_some_and(is_wanted);
@@ -55,8 +55,11 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
             ops: Some(ops.to_vec()),
             since: runner.now(),
         };
-    } else if replaces_watch || !command.facts().read_only {
+    } else if changes_lab {
         runner.script_mut().learner_acted = true;
+        if !is_late {
+            detours::record_command(&mut runner.lab.shared, command, ops, undo.as_ref());
+        }
         // SQL and shell commands are no deviation: their effect is unknown, and they may only read.
         if !command.is_by_hand() && !is_late {
             runner.record_deviation(command, undo);
@@ -95,7 +98,7 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
 
 /// Records that a shell was opened: from now on the learner may change the cluster unseen.
 pub(crate) fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
-    if let Some(script) = &mut lab.shared.script {
+    if let Some(script) = lab.shared.lesson_mut() {
         script.learner_acted = true;
     }
     if let Some(script) = lab.shared.lesson_mut().filter(|script| script.interactive) {
@@ -121,7 +124,9 @@ impl LessonRunner<'_> {
             script.interfering_command.clone_from(&script.deviating_command);
         }
 
-        if let Some(wanted) = script.expected_command().cloned() {
+        if !script.has_presenter
+            && let Some(wanted) = script.expected_command().cloned()
+        {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
             self.script_mut().last_error = Some(format!("this step asks for {wanted}, not for {command}"));
@@ -145,6 +150,10 @@ impl LessonRunner<'_> {
     /// Whether the lesson waits for the learner's action. Autoplay runs the command itself after the reading time.
     pub(super) fn waits_for_learner(&mut self) -> bool {
         if self.script().progress == StepProgress::NotStarted && self.is_learner_action(self.script().at) {
+            let resolve = |command: &Command| {
+                routing::resolve_primary(self.lab.first_group(), command).unwrap_or(command.clone())
+            };
+            self.script_mut().goal.turn_commands = self.current_step().commands().iter().map(resolve).collect();
             self.script_mut().progress = StepProgress::AwaitingLearner(self.now());
             return true;
         }

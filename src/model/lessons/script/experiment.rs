@@ -50,6 +50,17 @@ impl Experiment {
         }
     }
 
+    pub(crate) fn nodes_mut(&mut self) -> &mut [NodeName] {
+        match self {
+            Self::RowsArrive(nodes)
+            | Self::CommitsWait(nodes)
+            | Self::SlotsInUse(nodes)
+            | Self::NoWrites(nodes)
+            | Self::SurvivesRestart(nodes) => nodes,
+            Self::NothingLost | Self::WalIsRecycled(_) | Self::CanRestore(_) | Self::Fault { .. } => &mut [],
+        }
+    }
+
     pub fn is_restart(&self) -> bool {
         matches!(self, Self::SurvivesRestart(_))
     }
@@ -74,7 +85,7 @@ impl FromStr for Experiment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let name = |word: &&str| word.parse::<NodeName>().map_err(|why| why.to_string());
+        let name = |word: &&str| NodeName::parse_reference(word).map_err(|why| why.to_string());
         let names = |words: &[&str]| {
             let mut nodes: Vec<NodeName> = words.iter().map(name).collect::<Result<_, _>>()?;
             nodes.sort();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::command::Command;
 use crate::lessons::condition::Condition;
 use crate::lessons::script::{RepairTest, Script, Step, StepKind, StepProgress};
 use crate::{NodeName, Stamp};
@@ -54,6 +55,9 @@ pub struct QueryReading {
 /// The learner's progress in the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GoalProgress {
+    /// See [`Script::current_commands`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub turn_commands: Vec<Command>,
     /// One for each query of the step, once it is polled.
     pub readings: Vec<QueryReading>,
     /// Whether the target state of a "Your turn", or a drill's goal, was seen not to hold: only then can the learner

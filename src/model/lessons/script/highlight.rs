@@ -83,7 +83,7 @@ impl FromStr for HighlightTarget {
             return Ok(Self::Part(*part));
         }
 
-        if let Ok(node) = text.parse() {
+        if let Ok(node) = NodeName::parse_reference(text) {
             return Ok(Self::Node(node));
         }
 
@@ -135,7 +135,7 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        if self.reread.is_some() || self.disclosure().hides_highlights {
+        if self.reread.is_none() && self.disclosure().hides_highlights {
             return &[];
         }
         self.displayed_text_step().map_or(&[], |step| &step.highlights)
@@ -191,7 +191,7 @@ impl Script {
     /// The command that the lesson now leaves to the learner.
     pub fn expected_command(&self) -> Option<&Command> {
         if let StepProgress::AwaitingLearner(_) = self.progress
-            && let [wanted] = self.current_step()?.commands()
+            && let [wanted] = self.current_commands()
         {
             Some(wanted)
         } else {

@@ -269,7 +269,7 @@ impl Script {
 
     /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump
     /// rebuilds the cluster, and the copy has no solution to run.
-    pub(crate) fn jump_limit(&self) -> Option<(usize, &'static str)> {
+    pub fn jump_limit(&self) -> Option<(usize, &'static str)> {
         if !self.is_student_copy {
             return None;
         }

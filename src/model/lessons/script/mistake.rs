@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::messages::Playback;
 use crate::cluster::work::verdict::Verification;
 use crate::lessons::script::{Script, StepKind};
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
@@ -121,21 +120,29 @@ fn describe_loss(verification: &Verification) -> String {
 }
 
 impl Script {
-    /// The mistake that the screen shows instead of the lesson's text.
-    pub fn shown_mistake(&self, now: Stamp) -> Option<&Mistake> {
+    /// The mistake, unless it is only a restart in progress.
+    pub(super) fn lasting_mistake(&self, now: Stamp) -> Option<&Mistake> {
         let mistake = self.mistake.as_ref()?;
         let may_be_restart = matches!(mistake.kind, MistakeKind::Stopped(_)) && now.ms_since(mistake.at) < RESTART_MS;
-        (self.interactive && self.reread.is_none() && !may_be_restart).then_some(mistake)
+        (!may_be_restart).then_some(mistake)
     }
 
-    /// What gives the learner another try: the cluster is rebuilt up to the current step, or to its task.
-    pub fn retry(&self) -> Playback {
+    /// The mistake that the screen shows instead of the lesson's text.
+    pub fn shown_mistake(&self, now: Stamp) -> Option<&Mistake> {
+        if !self.interactive || self.reread.is_some() || self.offers_rebuild(now) {
+            return None;
+        }
+        self.lasting_mistake(now)
+    }
+
+    /// The step up to which the cluster is rebuilt for another try: the current one, or its task.
+    pub fn step_to_retry(&self) -> usize {
         let at = self.current_index();
-        let is_goal = self
+        let is_in_task = self
             .steps
             .get(at)
-            .is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }));
-        let task = if is_goal { self.latest_text_index() } else { None };
-        Playback::Step(task.unwrap_or(at))
+            .is_some_and(|step| step.is_solution || matches!(step.kind, StepKind::Goal { .. }));
+        let task = if is_in_task { self.latest_text_index() } else { None };
+        task.unwrap_or(at)
     }
 }

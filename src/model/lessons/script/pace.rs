@@ -31,13 +31,14 @@ impl Script {
     }
 
     /// With autoplay: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the
-    /// user or for a condition, or if an earlier text is read again.
+    /// user or for a condition, if an earlier text is read again, or during a detour.
     pub fn autoplay_left_and_total_ms(&self, now: Stamp) -> Option<(u64, u64)> {
         let (StepProgress::Reading(shown_since) | StepProgress::AwaitingLearner(shown_since)) = self.progress else {
             return None;
         };
         let autoplay_since = self.autoplay_since?;
-        if self.reread.is_some() {
+        let has_detour = !self.detour.is_empty() && self.is_on_detour(now);
+        if self.reread.is_some() || self.outdated.is_some() || has_detour {
             return None;
         }
 

@@ -28,6 +28,7 @@ impl Script {
             return;
         };
 
+        self.has_unwatched_sql = true;
         let step = self.at;
         self.statements
             .retain(|statement| statement.step < step || (statement.step == step && statement.sql != *sql));
@@ -107,7 +108,7 @@ impl Script {
     }
 
     /// The steps whose results the text on the screen may show. An observation right after an answer shares its steps.
-    fn steps_behind_shown_text(&self) -> Range<usize> {
+    pub(crate) fn steps_behind_shown_text(&self) -> Range<usize> {
         let Some(mut text) = self.displayed_text_index() else {
             return 0..0;
         };

@@ -34,10 +34,7 @@ impl Script {
             return by_hand.lines;
         }
 
-        let Some(step) = self.current_step() else {
-            return Vec::new();
-        };
-        step.commands().iter().filter_map(Command::shell_line).collect()
+        self.current_commands().iter().filter_map(Command::shell_line).collect()
     }
 
     /// The nodes whose shells the learner needs now, in order: for their turn, for the commands in the text, or for

@@ -178,9 +178,30 @@ pub(crate) fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Inten
         return Ok(view.take_presenter_step(step, script));
     }
 
-    let has_mistake = script.shown_mistake(model.shared.now).is_some();
-    let playback = if has_mistake { script.retry() } else { Playback::Next };
+    if script.needs_new_lab() && script.reread.is_none() {
+        if view.file_error.is_some() {
+            return Err("the file has an error, so the new lab can't be opened yet".to_owned());
+        }
+        let (text_number, _) = script.page_number_and_total();
+        return Ok(Some(Intent::Quit(QuitMode::Reopen(text_number))));
+    }
+
+    let playback = match script.shown_mistake(model.shared.now) {
+        Some(_) => Playback::Step(script.step_to_retry()),
+        None => Playback::Next,
+    };
     Ok(Some(Intent::Play(playback)))
+}
+
+pub(crate) fn keep_cluster(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    if script.can_keep_cluster(model.shared.now) {
+        Ok(Some(Intent::Play(Playback::KeepCluster)))
+    } else if script.offers_rebuild(model.shared.now) {
+        Err("the lesson can't continue on this cluster: Space rebuilds it".to_owned())
+    } else {
+        Err("the lesson isn't offering to rebuild the cluster".to_owned())
+    }
 }
 
 pub(crate) fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
@@ -188,8 +209,9 @@ pub(crate) fn why_next_step_is_blocked(model: Model, view: &View) -> Option<Stri
         return running_lesson(model).err();
     };
 
+    let now = model.shared.now;
     let is_off_course =
-        script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
+        script.offers_rebuild(now) || script.suspending_command(now).is_some() || script.shown_mistake(now).is_some();
     if is_off_course || script.is_learners_turn() || script.reread.is_some() || view.presenter_step(model).is_some() {
         return None;
     }
@@ -228,7 +250,7 @@ pub(crate) fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback
     }
 }
 
-pub(crate) fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn go_back_to_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {

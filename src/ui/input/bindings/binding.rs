@@ -144,14 +144,15 @@ impl KeyBinding {
 
     /// Whether it would show what a task hides.
     pub(crate) fn needs_hidden_panels(&self, model: Model, view: &View) -> bool {
-        const ALLOWED: [&str; 16] = [
+        const ALLOWED: [&str; 17] = [
             "shell",
             "why",
             "next",
             "answer",
             "hint",
             "test",
-            "reread",
+            "go back",
+            "keep cluster",
             "chapter",
             "autoplay",
             "page up",

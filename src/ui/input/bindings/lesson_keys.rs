@@ -1,7 +1,7 @@
 //! The keys of a lesson's current step, for the last line of the screen.
 
 use replab_model::Model;
-use replab_model::lessons::script::Script;
+use replab_model::lessons::script::{Script, Step};
 use replab_scenario::recipes::related_recipes;
 
 use crate::input::bindings::actions::why_next_step_is_blocked;
@@ -16,9 +16,22 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     let mut keys = Vec::new();
     let mut add = |key: Key, label: &str| keys.push((key, label.to_owned()));
 
+    if script.reread.is_some() {
+        add(Key::Char(' '), "next");
+        add(Key::Backspace, "back");
+        add(Key::Esc, "back to now");
+        return keys;
+    }
+
     if why_next_step_is_blocked(model, view).is_none() && !view.hides_lesson(model) {
-        let has_mistake = script.shown_mistake(model.shared.now).is_some();
-        add(Key::Char(' '), if has_mistake { "try again" } else { "next" });
+        let label = if script.offers_rebuild(model.shared.now) {
+            "rebuild"
+        } else if script.shown_mistake(model.shared.now).is_some() {
+            "try again"
+        } else {
+            "next"
+        };
+        add(Key::Char(' '), label);
     }
 
     if let Some(wanted) = script.expected_command()
@@ -67,7 +80,6 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
 
 /// Whether the lab's keys are offered too: in a task that allows them, and after the lesson.
 pub(crate) fn allows_any_key(script: &Script) -> bool {
-    script
-        .current_step()
-        .is_none_or(|step| script.has_open_task() && !step.shell_only)
+    let is_free = |step: &Step| script.has_open_task() && !step.shell_only;
+    script.reread.is_none() && script.current_step().is_none_or(is_free)
 }

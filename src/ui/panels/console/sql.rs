@@ -88,7 +88,9 @@ impl View {
             (key, expected),
             (Key::Char(' '), Some(ExpectedKey::Space)) | (Key::Char('1'..='9'), Some(ExpectedKey::Digit))
         );
-        key == Key::F4 || (is_expected && self.sql.input.text().is_empty())
+        // A remote's button. Here it would do nothing, unless the output is scrolled back.
+        let is_forward = key == Key::PageDown && expected.is_some() && self.sql.scrolled_back == 0;
+        key == Key::F4 || ((is_expected || is_forward) && self.sql.input.text().is_empty())
     }
 
     pub(crate) fn handle_sql_key(&mut self, lab: &Lab, key: Key) -> Option<Intent> {

@@ -2,7 +2,7 @@
 
 use replab_model::Model;
 use replab_model::cluster::command::{Command, ShellLine};
-use replab_model::lessons::script::{Script, Step};
+use replab_model::lessons::script::Script;
 
 use super::text::current_narration;
 use crate::input::keys::Intent;
@@ -37,7 +37,7 @@ fn shown_commands(script: &Script, model: Model) -> Vec<Command> {
         return as_commands(ShellLine::all_in(&current_narration(script)));
     }
 
-    let commands = script.current_step().map_or(&[][..], Step::commands);
+    let commands = script.current_commands();
     match script.turn_by_hand(model) {
         Some(by_hand) if commands.len() == 1 => as_commands(by_hand.lines),
         _ => commands.to_vec(),

@@ -36,6 +36,10 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         )];
     }
 
+    if script.is_fast_forwarding() {
+        return vec![progress_line(script, model, width, view)];
+    }
+
     if ExpectedKey::of(script, model) != ExpectedKey::None
         && let Some(key) = view.key_back_to_lesson(model)
     {
@@ -98,7 +102,8 @@ pub(super) fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
-        return prompt_line("Space", " continues towards the current text", "", theme);
+        let badge = widgets::badge("◀ The past", theme.badge_warn);
+        return line![badge, span!(theme.key; " Space goes forward, Esc returns to now")];
     }
 
     let spin = spinner_frame(model.shared.now);

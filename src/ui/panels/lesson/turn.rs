@@ -40,7 +40,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return turn.instruction(&format!("the step's commands alone can't repair this. {keys}"));
     }
 
-    let commands = script.current_step().map_or(&[][..], Step::commands);
+    let commands = script.current_commands();
     let is_typed = commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some());
     if is_typed {
         return turn.typed_commands(commands);

@@ -28,9 +28,8 @@ impl ExpectedKey {
         let now = model.shared.now;
         let continues = matches!(script.progress, StepProgress::Reading(_))
             || script.goal.is_already_reached
-            || script.reread.is_some()
             || script.suspending_command(now).is_some();
-        if script.shown_mistake(now).is_some() || (continues && !script.is_over()) {
+        if script.shown_mistake(now).is_some() || script.offers_rebuild(now) || (continues && !script.is_over()) {
             Self::Space
         } else if script.is_awaiting_answer() {
             Self::Digit

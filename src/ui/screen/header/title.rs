@@ -70,7 +70,7 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     let available = available.saturating_sub(command.as_ref().map_or(0, Span::width));
     right.spans.splice(0..0, command);
     if area.width >= MIN_WIDTH_FOR_VERSION || model.shared.stage != LabStage::Live || model.shared.script.is_some() {
-        add_notes(&mut left, version_and_runtime(model), available, theme);
+        add_notes(&mut left, version_and_runtime(model, view), available, theme);
     }
 
     widgets::line(buf, area, left);
@@ -112,12 +112,12 @@ fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
     notes
 }
 
-fn version_and_runtime(model: Model) -> Vec<Span<'static>> {
+fn version_and_runtime(model: Model, view: &View) -> Vec<Span<'static>> {
     let mut notes = Vec::new();
     if !model.shared.postgres.is_empty() {
         notes.push(span!("PostgreSQL {}", model.shared.postgres));
     }
-    if !model.shared.runtime.is_empty() {
+    if !model.shared.runtime.is_empty() && view.medium != Medium::Slide {
         notes.push(Span::raw(model.shared.runtime.clone()));
     }
     notes
@@ -125,7 +125,7 @@ fn version_and_runtime(model: Model) -> Vec<Span<'static>> {
 
 /// The oldest command in progress. A statement that a lesson repeats would flicker; the lesson's panel has it.
 fn running_command(model: Model, view: &View, max_width: usize) -> Option<Span<'static>> {
-    if max_width < MIN_COMMAND_WIDTH || is_secret(model, view) {
+    if max_width < MIN_COMMAND_WIDTH || is_secret(model, view) || view.medium == Medium::Slide {
         return None;
     }
 
@@ -145,6 +145,13 @@ fn running_command(model: Model, view: &View, max_width: usize) -> Option<Span<'
 
 fn clock_line(model: Model, view: &View) -> Line<'static> {
     let theme = &view.theme;
+    if view.medium == Medium::Slide {
+        return Line::default();
+    }
+    if view.shows_earlier_text && view.past.is_none() {
+        return line![span!(theme.badge_warn; " ◀ the past {} ", model.shared.now.format_elapsed())];
+    }
+
     // A page leaves out the time in which a text was read, so it has a clock of its own.
     if view.medium == Medium::Page {
         // A viewer's page says itself whether it shows the present.

@@ -12,7 +12,7 @@ use crate::panels::topology::wal_bars;
 use crate::panels::{lesson, timeline};
 use crate::screen::layout::console::TABLE_HEIGHT;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
-use crate::view::Panel;
+use crate::view::{Medium, Panel};
 use crate::widgets::pane::Pane;
 use crate::widgets::top_rows;
 
@@ -46,8 +46,13 @@ pub(crate) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_lesson(&mut self, body: Rect) {
-        let usual_height = self.height_above_text(body);
-        let mut height = usual_height;
+        let mut height = self.height_above_text(body);
+        // A slide can't turn pages.
+        if self.view.medium == Medium::Slide {
+            let text_height = lesson::essential_height(body, self.model, self.view);
+            height = height.min(body.height.saturating_sub(text_height)).max(USUAL_HEIGHT);
+        }
+        let usual_height = height;
         if self.shows_recipe() {
             let recipe_height = lesson::needed_height(body, self.model, self.view);
             height = height.min(body.height.saturating_sub(recipe_height));

@@ -29,7 +29,7 @@ impl FromStr for LinkEnd {
         if text == "client" {
             Ok(Self::Client)
         } else {
-            text.parse().map(Self::Node)
+            NodeName::parse_reference(text).map(Self::Node)
         }
     }
 }
