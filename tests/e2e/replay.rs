@@ -126,8 +126,9 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
 
     let nowhere = [("DOCKER_HOST", "unix:///nowhere"), ("PATH", "")];
     let mut terminal = Terminal::start_in(&env, &nowhere, &["replay", file], SIZE);
-    terminal.until_text(phrases::REPLAY_PLAYING);
     terminal.until_text(phrases::FIRST_LESSON);
+    terminal.keys("A");
+    terminal.until_text(phrases::REPLAY_PLAYING);
     terminal.keys("\x1b[F");
     terminal.until_text(phrases::REPLAY_PAUSED);
     terminal.keys("k");

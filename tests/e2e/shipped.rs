@@ -65,16 +65,15 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     // Past the first mark, which is the chapter: marks within one second look the same here.
     let first_text = terminal.until("the first text", |s| text_number(s).and(clock(s)));
     terminal.until("the clock to advance", |s| (clock(s)? > first_text).then_some(()));
-    terminal.keys(" ");
+    terminal.keys("A");
     terminal.until_text(phrases::REPLAY_PAUSED);
 
-    // An action later, and an event later.
+    // An action later, and back.
     let before = terminal.until("a clock", clock);
     terminal.keys("]");
     let action = terminal.until("the next action", |s| clock(s).filter(|at| *at > before));
     terminal.keys("[");
     terminal.until("the previous action", |s| clock(s).filter(|at| *at < action));
-    terminal.keys(".");
     terminal.keys("\x1b[H");
     terminal.until("the beginning", |s| clock(s).filter(|at| *at == 0));
     terminal.until_text(phrases::REPLAY_PAUSED);
@@ -87,7 +86,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
 
     terminal.keys("<");
     terminal.until_text("×4");
-    terminal.keys(" ");
+    terminal.keys("A");
     terminal.until("four times as fast", |s| (clock(s)? >= 10).then_some(()));
     for fault in ["k", "f", "x"] {
         terminal.keys(fault);

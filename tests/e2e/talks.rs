@@ -61,7 +61,7 @@ fn each_slide_has_its_whole_text_and_the_rows_from_after_its_action() {
         let [first, stale, last] = [1, 2, 3].map(|number| slide(&env, &format!("{dir}/t-0{number}.svg")));
         assert_eq!(
             (first.matches("1000").count(), stale.matches("777").count()),
-            (4, 3),
+            (5, 3),
             "{stale}"
         );
         assert!(last.contains("Theend.") && last.matches("555").count() == 4, "{last}");
@@ -157,6 +157,7 @@ async fn a_draft_waits_for_the_blocked_commit_and_checks_the_loss() {
         "sync off",
         "cut p | s1 s2",
         "sql p INSERT INTO t VALUES (2)",
+        "isolate p",
         "kill p",
         "failover",
     ] {

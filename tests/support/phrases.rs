@@ -195,6 +195,7 @@ phrases! {
         ANSWER_KEYS = "1 to {}";
         ANSWERS = " answers";
         ANSWERS_OR_HINT = "answers, H gives a hint";
+        ENDS_VOTE = "Space ends the vote";
         REREADING = "Space goes forward";
         REBUILDING = "rebuilding the cluster, and";
     }

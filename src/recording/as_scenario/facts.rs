@@ -13,6 +13,8 @@ use replab_scenario::draft::DraftStep;
 
 /// A draft shows a blocked commit or a growing lag for as long as the user did, but not longer than this.
 const MAX_SHOWN_S: u64 = 5;
+/// An ordinary commit never waits for this long.
+const MIN_BLOCKED_MS: f64 = 500.0;
 /// A longer result would be unreadable as a condition.
 const MAX_ROWS_CHARS: usize = 100;
 /// SQL with one of these probably gives other rows each time.
@@ -267,7 +269,9 @@ fn new_primary(model: Model) -> Option<Fact> {
 
 fn commits(model: Model) -> Fact {
     let longest_wait = of_group("longest_wait", model);
-    if model.has_blocked_commits() {
+    // A client that is cut off is blocked too, but no server sees its commit waiting.
+    let wait_ms = number(&longest_wait, model);
+    if model.has_blocked_commits() && wait_ms.is_some_and(|ms| ms >= MIN_BLOCKED_MS) {
         return Fact {
             state: "blocked".to_owned(),
             role: Role::Blocked,
@@ -279,7 +283,7 @@ fn commits(model: Model) -> Fact {
     }
 
     // The wait is unknown if the blocked primary has been killed.
-    let is_known = number(&longest_wait, model).is_some();
+    let is_known = wait_ms.is_some();
     Fact {
         state: "free".to_owned(),
         role: Role::State,

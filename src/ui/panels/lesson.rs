@@ -89,7 +89,8 @@ impl LessonPage {
         if has_rule {
             below_text += 1;
         }
-        let below_text = below_text.min(inner.height.saturating_sub(2));
+        let least_for_text = lines.len().min(2) as u16;
+        let below_text = below_text.min(inner.height.saturating_sub(least_for_text));
         let mut text = Rect {
             height: inner.height - below_text,
             ..inner

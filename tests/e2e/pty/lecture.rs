@@ -20,9 +20,10 @@ const PROJECTOR: (u16, u16) = (120, 30);
 pub type Prompt = (usize, String);
 
 pub fn prompt_on(screen: &str) -> Option<Prompt> {
-    const PROMPTS: [&str; 4] = [
+    const PROMPTS: [&str; 5] = [
         phrases::SPACE_CONTINUES,
         phrases::ANSWERS_OR_HINT,
+        phrases::ENDS_VOTE,
         phrases::YOUR_TURN,
         phrases::FINISHED,
     ];

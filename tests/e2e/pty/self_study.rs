@@ -31,7 +31,10 @@ fn start_with(env: &TestEnv, variables: &[(&str, &str)], words: &[&str]) -> Term
 
 fn press_at(terminal: &mut Terminal, steps: &[(&str, &str)]) {
     for (text, key) in steps {
-        terminal.until_text(text);
+        // A jump shows its text before the lesson takes keys again.
+        terminal.until(text, |screen| {
+            (screen.contains(text) && !screen.contains(phrases::REBUILDING)).then_some(())
+        });
         terminal.keys(key);
     }
 }

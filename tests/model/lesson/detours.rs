@@ -27,7 +27,7 @@ impl Lab {
 
 #[test]
 fn the_text_stays_and_the_button_puts_the_cluster_back() {
-    let players = [
+    let players = vec![
         (Class::new(TALK), false),
         (Class::new(TALK), true),
         (Class::self_study(TALK), true),

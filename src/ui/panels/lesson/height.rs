@@ -41,7 +41,7 @@ fn rows_around_text(script: &Script, at: usize, width: usize) -> usize {
     let has_recipes = !step.related_recipes.is_empty();
 
     let before = script.steps[..at].iter().rev().take_while(is_action);
-    let statements = before.filter(|step| step.query().is_some()).count().min(6);
+    let statements: usize = before.map(statement_count).sum();
 
     let turns = script.steps[at + 1..]
         .iter()
@@ -52,5 +52,10 @@ fn rows_around_text(script: &Script, at: usize, width: usize) -> usize {
         .filter_map(|command| command.shell_script());
     let typed: usize = commands.map(|script| script.len().div_ceil(width)).sum();
 
-    ALWAYS + usize::from(has_metrics) + usize::from(has_recipes) + statements + typed
+    ALWAYS + usize::from(has_metrics) + usize::from(has_recipes) + statements.min(6) + typed
+}
+
+fn statement_count(step: &Step) -> usize {
+    let commands = step.commands().iter().filter(|command| command.sql().is_some());
+    usize::from(step.query().is_some()) + commands.count()
 }
