@@ -124,7 +124,8 @@ fn in_terminal(bench: &mut Bench, dir: &Path) -> Run<()> {
     measured?;
 
     report_slowest(bench, "terminal: saving", &saves, SAVE_MS);
-    report_slowest(bench, "terminal: going back", &backs, FRAME_MS);
+    // A key that comes right after a frame waits for the next one, so only missing that one counts as slow.
+    report_slowest(bench, "terminal: going back", &backs, 2.0 * FRAME_MS);
     Ok(())
 }
 
