@@ -207,13 +207,13 @@ fn shuffle_causes(script: &mut Script) {
     script.show_causes_in_order(&order);
 }
 
-/// A drill's seed: that of the course, or of the student's unfinished attempt. Otherwise it is random, and draws a variant
-/// that the learner hasn't met if there is one. `student` is the value of `--name`.
+/// A drill's seed: that of the course, or of the student's unfinished attempt. Otherwise it is one of those that
+/// suit the learner's progress. `student` is the value of `--name`.
 pub(super) fn draw_seed(common: &GlobalOptions, name: &str, student: Option<&str>) -> Result<u64, LoadError> {
     let script = replab_scenario::load_with(name, Edition::default(), common.consent())?.script;
-    let Some(drill) = &script.drill else {
+    if script.drill.is_none() {
         return Ok(Edition::default().seed);
-    };
+    }
 
     // Invalid variables are reported when the lab opens.
     let automatic = AutomaticHandIns::from_environment().ok().flatten();
@@ -230,8 +230,7 @@ pub(super) fn draw_seed(common: &GlobalOptions, name: &str, student: Option<&str
         return Ok(seed);
     }
 
-    let new_seed = fastrand::choice(saved.seeds_of_new_variants(&script));
-    Ok(new_seed.unwrap_or_else(|| fastrand::u64(1..=drill.variants.len() as u64)))
+    Ok(fastrand::choice(saved.seeds_to_draw(&script, &course)).unwrap_or(Edition::default().seed))
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::{files, paths};
 
+mod stages;
 mod tracker;
 
 pub(super) use tracker::ProgressTracker;
@@ -146,7 +147,7 @@ impl CourseProgress {
     }
 
     /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
-    pub(super) fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
+    fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
         let met = self.variants_met.get(key_of(script));
         let variants = script.drill.iter().flat_map(|drill| &drill.variants);
         (1..)

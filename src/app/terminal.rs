@@ -32,7 +32,7 @@ use crate::app::cmd::homework::describe_attempt_rule;
 use crate::app::headless::RunMode;
 use crate::app::lesson_file::{FileFollower, Saved};
 use crate::app::playhead::Playhead;
-use crate::app::progress::{ProgressTracker, bookmark_to_resume};
+use crate::app::progress::{ProgressTracker, bookmark_to_resume, saved_progress_of};
 use crate::app::recorder::Recorder;
 use crate::app::sandboxes;
 use crate::app::session::{LabSession, Projector};
@@ -108,8 +108,7 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
             view.hands_in_automatically = mode.hands_in_automatically;
         }
         if mode.class.is_none() {
-            view.ending_stage = course.stage_ending_with(&script.name).map(|stage| stage.title.clone());
-            view.place_in_stage = course.place_in_stage(&script.name);
+            view.lesson_number = course.lesson_of(&script.name).map(|lesson| lesson.number);
         }
     } else if !lab.shared.read_only {
         let has_readers = lab.first_group().readers.first.is_some();
@@ -153,6 +152,10 @@ pub(super) async fn show_lab_until_quit(
         Some(script) => NextLesson::in_course(&course, script, mode.on_core_path),
         None => NextLesson::default(),
     };
+    let is_from_stage = live.session.lab.shared.lesson().is_some_and(|script| {
+        let saved = saved_progress_of(script, &course);
+        saved.stage_of_arrival(script, &course).is_some()
+    });
     // A class follows its own plan.
     let mut bookmark_to_offer = match live.session.lab.shared.lesson() {
         Some(script) if mode.class.is_none() => bookmark_to_resume(script, &course),
@@ -194,7 +197,9 @@ pub(super) async fn show_lab_until_quit(
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
         if Instant::now() >= next_frame_at {
-            live.update_next_lesson(&course, &progress, &next_in_course);
+            // A stage's drill leads on to the next stage, and not to causes that are still to be taught.
+            let repeats_drill = progress.has_another_cause && !is_from_stage;
+            live.update_next_lesson(&course, repeats_drill, &next_in_course);
             live.draw()?;
             drawn_at = Instant::now();
             next_frame_at = drawn_at + live.time_until_next_frame();
@@ -257,13 +262,13 @@ impl LiveScreen<'_> {
         questions.any(|window| matches!(window.question, Confirmation::Resume(_)))
     }
 
-    fn update_next_lesson(&mut self, course: &Course, progress: &ProgressTracker, next_in_course: &NextLesson) {
+    fn update_next_lesson(&mut self, course: &Course, repeats_drill: bool, next_in_course: &NextLesson) {
         let Some(script) = self.session.lab.shared.lesson() else {
             return;
         };
         self.screen.view.next_lesson = match self.session.classroom.planned_lesson_after(script, course) {
             Some(planned) => planned,
-            None if progress.has_another_cause => NextLesson::AnotherCause,
+            None if repeats_drill => NextLesson::AnotherCause,
             None => next_in_course.clone(),
         };
     }
@@ -303,6 +308,9 @@ impl LiveScreen<'_> {
             self.screen.view.show_toast(Tone::Warn, warning);
         }
         self.screen.view.saved_progress = progress.status;
+        if self.screen.view.class.is_none() {
+            self.screen.view.stage_status.clone_from(&progress.stage_status);
+        }
     }
 
     /// The class's next lesson, once autoplay has finished this one and the presenter isn't looking at something else.

@@ -56,6 +56,8 @@ pub struct Stage {
     pub title: String,
     /// Indexes into [`Course::lessons`], in the order in which they are played.
     pub lessons: Vec<usize>,
+    /// The seeds of its drills whose causes it teaches; empty for all.
+    pub seeds: Vec<u64>,
 }
 
 /// A lesson's position in a course.
@@ -171,24 +173,10 @@ impl Course {
         self.lessons.iter().find(|lesson| lesson.is_called(name))
     }
 
-    /// A lesson's number within its stage, from 1, and how many lessons that has. None if it is in no stage.
-    pub fn place_in_stage(&self, source: &str) -> Option<(usize, usize)> {
-        let lesson = self.lesson_of(source)?;
-        self.stages.iter().find_map(|stage| {
-            let index = self.lessons_in(stage).position(|other| other.name == lesson.name)?;
-            Some((index + 1, self.lessons_in(stage).count()))
-        })
-    }
-
-    /// The stage whose last lesson is loaded from this source.
-    pub fn stage_ending_with(&self, source: &str) -> Option<&Stage> {
-        let is_last = |stage: &&Stage| {
-            stage
-                .lessons
-                .last()
-                .is_some_and(|at| self.lessons[*at].source == source)
-        };
-        self.stages.iter().find(is_last)
+    /// The stage of the lesson that is loaded from this source.
+    pub fn stage_of(&self, source: &str) -> Option<&Stage> {
+        let has_lesson = |stage: &&Stage| self.lessons_in(stage).any(|lesson| lesson.source == source);
+        self.stages.iter().find(has_lesson)
     }
 
     /// The lesson that is loaded from this source.

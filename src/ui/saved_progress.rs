@@ -2,7 +2,7 @@
 
 use replab_model::Stamp;
 use replab_model::lessons::script::{Script, StepKind};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_model::vocabulary::text::{count_with_noun, joined};
 use replab_report::learner::LearnerReport;
 
 use crate::view::View;
@@ -43,6 +43,27 @@ impl SavedProgress {
             }
             Self::Failed => "Your progress could not be saved.".to_owned(),
         })
+    }
+}
+
+/// How far the learner is in the stage of a lesson that they have just finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StageStatus {
+    /// Every lesson of the stage with this title has its tick.
+    Complete(String),
+    /// The stage's last lesson is over, but those with these numbers have no tick.
+    Unplayed(Vec<u32>),
+}
+
+impl StageStatus {
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::Complete(title) => format!("You have completed the stage \"{title}\"."),
+            Self::Unplayed(numbers) => {
+                let numbers = joined(numbers.iter().map(|number| format!("{number:02}")), ", ");
+                format!("Still to play in this stage: {numbers}.")
+            }
+        }
     }
 }
 

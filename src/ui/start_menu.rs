@@ -170,7 +170,7 @@ impl StartMenu {
         self.visible_entries().get(self.selected).copied()
     }
 
-    /// The lesson that the learner has last left, or else the next unplayed one that can be played here. Those of the
+    /// The lesson that the learner has last left, or else the first unplayed one that can be played here. Those of the
     /// core path come first, and then the drills.
     pub fn next_lesson(&self) -> Option<&MenuEntry> {
         let mut path: Vec<usize> = self.stages.iter().flat_map(|stage| stage.lessons.clone()).collect();
@@ -178,9 +178,6 @@ impl StartMenu {
             path.extend(0..self.lessons.len());
         }
         path.extend((0..self.lessons.len()).filter(|at| self.lessons[*at].is_drill));
-        if let Some(position) = path.iter().position(|at| self.latest == Some(Latest::Finished(*at))) {
-            path.rotate_left(position + 1);
-        }
 
         let unfinished = match self.latest {
             Some(Latest::Left(at)) => self.lessons.get(at),

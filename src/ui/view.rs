@@ -21,6 +21,7 @@ use crate::next_lesson::NextLesson;
 use crate::panels::console::sql::SqlConsole;
 use crate::panels::shell::ShellPane;
 use crate::saved_progress::SavedProgress;
+use crate::saved_progress::StageStatus;
 use crate::suggestions::Suggestions;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::windows::input_line::InputLine;
@@ -186,7 +187,7 @@ impl Panel {
             Self::Reads => "Reads",
             Self::Rows => "Rows",
             Self::Compared => "Compared",
-            Self::Timeline => "Timeline",
+            Self::Timeline => "History",
             Self::Lag => "Lag",
             Self::Trace => "One commit",
             Self::Latency => "Commit latency",
@@ -287,10 +288,10 @@ pub struct View {
     /// In a class: the step whose explanation the presenter has asked for, after its output.
     pub explained_step: Option<usize>,
     pub next_lesson: NextLesson,
-    /// The title of the course's stage that ends with this lesson.
-    pub ending_stage: Option<String>,
-    /// The lesson's number within its stage, from 1, and how many lessons that has.
-    pub place_in_stage: Option<(usize, usize)>,
+    /// What the finished lesson says about its stage.
+    pub stage_status: Option<StageStatus>,
+    /// The lesson's number in its course.
+    pub lesson_number: Option<u32>,
     pub saved_progress: SavedProgress,
     /// Which attempt counts, in a sentence; None unless the lesson is handed in.
     pub attempt_rule: Option<String>,

@@ -135,14 +135,14 @@ fn official_image_is_used_only_when_debian_has_dropped_the_version() {
 #[lab_test]
 fn the_workflows_play_the_first_stage() {
     let scripts = [
-        (include_str!("../../.ci/official-image"), &[][..]),
-        (include_str!("../../.ci/as-processes"), &["05"]),
+        include_str!("../../.ci/official-image"),
+        include_str!("../../.ci/as-processes"),
     ];
-    for (script, exceptions) in scripts {
+    for script in scripts {
         let played = script.lines().find(|line| line.starts_with("for lesson in")).unwrap();
         let stage = BUILT_IN.stages[0].lessons.iter();
         let numbers = stage.map(|&index| &BUILT_IN.lessons[index].name[..2]);
         let missing: Vec<&str> = numbers.filter(|number| !played.contains(number)).collect();
-        assert_eq!(missing, exceptions);
+        assert!(missing.is_empty(), "{missing:?}");
     }
 }

@@ -16,9 +16,9 @@ use replab_ui::input::keys::Key;
 
 use crate::readable::{reads, words};
 use crate::screens::{picture, press, view};
-use crate::support::models;
 use crate::support::recordings::messages;
 use crate::support::screen::shown_commands;
+use crate::support::{models, phrases};
 
 /// The recorded lab when each of these steps begins, with the texts that the lesson has today.
 fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
@@ -89,10 +89,16 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
     );
 }
 
-/// The lines to type, or the key that shows them; the statement; or else the key for an example.
+/// The lines to type, or the key that shows them; the statement; or else the key for an example. A crash only has its key.
 fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
     let script = lab.shared.script.as_ref().unwrap();
     let to_type = script.lines_to_type(lab.first_group());
+    if script
+        .expected_command()
+        .is_some_and(|command| command.to_string().starts_with("kill"))
+    {
+        return drawn.contains(":kill");
+    }
     if !to_type.is_empty() {
         let joined = |(node, command): (String, String)| format!("{node}$ {}", command.replace("\\\n", ""));
         let shown: Vec<String> = shown_commands(drawn).into_iter().map(joined).collect();
@@ -100,7 +106,8 @@ fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
             .iter()
             .map(|line| format!("{}$ {}", line.node, line.script))
             .collect();
-        return shown == wanted || drawn.contains("By hand $ opens a shell, and shows");
+        let is_shown = shown == wanted || drawn.contains(phrases::SHELL_SHOWS_COMMANDS);
+        return is_shown && !drawn.contains("or type :");
     }
 
     let command = &script.current_step().unwrap().commands()[0];

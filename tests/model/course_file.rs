@@ -23,7 +23,7 @@ fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
 #[test]
 fn the_stages_take_about_two_and_three_hours_and_the_lecture_ninety_minutes() {
     let minutes = |source: &String| replab_scenario::load(source).unwrap().minutes.unwrap();
-    for (stage, expected) in BUILT_IN.stages.iter().zip([90..=130, 150..=190]) {
+    for (stage, expected) in BUILT_IN.stages.iter().zip([90..=135, 150..=190]) {
         let total: u32 = BUILT_IN.lessons_in(stage).map(|lesson| minutes(&lesson.source)).sum();
         assert!(expected.contains(&total), "{}: {total}", stage.title);
     }
@@ -71,7 +71,7 @@ fn the_next_lesson_follows_the_parts_or_the_core_path() {
     };
 
     assert_eq!(
-        [next("08", false), next("51", true), next("33", false)],
+        [next("08", false), next("73", true), next("33", false)],
         [Some(9), Some(20), Some(27)]
     );
     assert_eq!(

@@ -1,5 +1,7 @@
 //! Whatever a lesson says, the screen shows: every text of every lesson is drawn at five sizes.
 //!
+//! `tests/postgres/slow_reader.rs` does the same on real servers, for a learner who waits a minute at each text.
+//!
 //! To read the screens yourself, set `REPLAB_SCREENS` to a folder.
 
 use std::collections::BTreeSet;
@@ -8,14 +10,17 @@ use std::fs;
 use ratatui::buffer::Cell;
 use replab_model::Lab;
 use replab_model::cluster::command::ShellLine;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::lessons::script::{HighlightTarget, Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::Key;
+use replab_ui::panels::shell::ShellScreen;
+use replab_ui::saved_progress::StageStatus;
 use replab_ui::{Panel, View, render_and_report};
 
 use crate::read_along::{check_lessons, read_along};
 use crate::screens::{picture, press, text, view};
+use crate::support::phrases;
 use crate::turn_keys::named_keys_do_the_turn;
 
 const SMALL: (u16, u16) = (80, 24);
@@ -141,6 +146,67 @@ fn the_first_stage_shows_its_evidence() {
     check_lessons(names.filter(|name| is_in_first_stage(name)), check_screens);
 }
 
+/// The learner types every turn and task in a shell, and never leaves it.
+fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
+    let mut faults = Vec::new();
+    for size in [SMALL, (120, 30)] {
+        let mut view = View { size, ..view() };
+        for (at, lab) in stops {
+            let mut lab = lab.clone();
+            let script = lab.shared.script.as_mut().unwrap();
+            let is_about_node = |target: &HighlightTarget| matches!(target, HighlightTarget::Node(_));
+            let highlights = script.highlights();
+            let needs_output = script.explains_output_of_previous_text()
+                && !highlights.is_empty()
+                && highlights.iter().all(is_about_node);
+            let is_work = script.is_learners_turn() || script.steps[*at].kind_name() == "task";
+            script.transcript.clear();
+            script.learner.shells = view.shell.screens.len();
+
+            view.sync_with_lesson(&lab);
+            let model = lab.group_at(view.group);
+            let shells = lab.shared.script.as_ref().unwrap().shells_of_step(model);
+            let (buffer, omissions) = render_and_report(&lab, &view);
+            let screen = text(&buffer);
+            let lacks_output = needs_output && !view.shell.screens.is_empty() && !screen.contains(phrases::SHELL_TITLE);
+            // A text with commands to try is about the shell.
+            if !is_work && shells.is_empty() && (omissions != replab_ui::Omissions::default() || lacks_output) {
+                faults.push(format!("{name}-{at:03} by hand: {omissions:?}\n{screen}"));
+            }
+
+            if is_work || !shells.is_empty() {
+                let node = shells.first().unwrap_or(&model.nodes[0].name);
+                view.shell.screens.push(ShellScreen::new(node.clone()));
+                view.enter_shell(node.clone());
+            }
+        }
+    }
+    faults
+}
+
+#[test]
+fn the_first_stage_shows_its_evidence_to_a_learner_in_a_shell() {
+    let names = SHIPPED.iter().map(|(name, _)| *name);
+    check_lessons(names.filter(|name| is_in_first_stage(name)), check_screens_by_hand);
+}
+
+#[test]
+fn a_highlighted_verdict_is_a_table_of_the_servers() {
+    let lab = stop_at(&read_along("07-async-failover-loses"), |step| {
+        step.headline() == "Acknowledged writes are lost"
+    });
+    let verdict = lab.groups[0].verification.as_ref().unwrap();
+    let counts = [verdict.acked_count, verdict.acked_count - verdict.lost, verdict.lost];
+    let screen = picture(&lab, &view(), SMALL);
+    let is_row = |line: &str| {
+        let cells: Vec<String> = line.split_whitespace().map(letters_and_digits).collect();
+        cells
+            .windows(3)
+            .any(|cells| cells == counts.map(|count| count.to_string()))
+    };
+    assert!(screen.lines().any(is_row), "{screen}");
+}
+
 #[test]
 #[ignore = "the short check runs it"]
 fn the_other_lessons_show_their_evidence() {
@@ -244,22 +310,26 @@ fn the_right_answer_is_green_after_a_wrong_one() {
 #[test]
 fn the_first_stage_ends_each_lesson_on_its_summary_and_announces_its_own_end() {
     let stage = &BUILT_IN.stages[0];
-    let mut endings = Vec::new();
     for lesson in BUILT_IN.lessons_in(stage) {
         let steps = replab_scenario::load(&lesson.source).unwrap().script.steps;
         assert_eq!(
             steps.iter().rfind(|step| step.is_text()).unwrap().headline(),
             "What to remember"
         );
-        endings.extend(BUILT_IN.stage_ending_with(&lesson.source).map(|_| lesson.number));
     }
-    assert_eq!(endings, [51]);
 
-    let view = View {
-        ending_stage: Some(stage.title.clone()),
-        ..view()
-    };
-    assert!(picture(&crate::support::models::lesson_over(), &view, SMALL).contains(&stage.title));
+    for (status, shown) in [
+        (StageStatus::Complete(stage.title.clone()), stage.title.as_str()),
+        (StageStatus::Unplayed(vec![2, 28]), "02, 28"),
+    ] {
+        let view = View {
+            stage_status: Some(status),
+            lesson_number: Some(8),
+            ..view()
+        };
+        let screen = picture(&crate::support::models::lesson_over(), &view, SMALL);
+        assert!(screen.contains(shown) && screen.contains("lesson 08 ·"), "{screen}");
+    }
 }
 
 #[test]
@@ -271,7 +341,8 @@ fn the_layout_holds_still_while_the_lab_types() {
             let (before, _) = screen.split_once(Panel::Transcript.title())?;
             Some((before.lines().count(), before.lines().last()?.chars().count()))
         };
-        let mut positions: Vec<_> = stops.iter().map(position_of_transcript).collect();
+        let with_two_servers = stops.iter().filter(|(_, lab)| lab.groups[0].nodes.len() == 2);
+        let mut positions: Vec<_> = with_two_servers.map(position_of_transcript).collect();
         positions.dedup();
 
         // It only gives way to the waiting commits.

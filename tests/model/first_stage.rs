@@ -1,16 +1,16 @@
 //! The first stage of the core path is short, and lets the learner decide.
 
 use replab_model::Lab;
+use replab_model::cluster::command::{Command, ShellLine};
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
+use replab_scenario::released;
 
 use crate::read_along::read_along;
 use crate::screens::{picture, view};
 
-/// The lessons before the final test.
 fn scripts() -> Vec<Script> {
-    let mut lessons: Vec<_> = BUILT_IN.lessons_in(&BUILT_IN.stages[0]).collect();
-    lessons.pop();
+    let lessons: Vec<_> = BUILT_IN.lessons_in(&BUILT_IN.stages[0]).collect();
     let load = |source| replab_scenario::load(source).unwrap().script;
     lessons.iter().map(|lesson| load(&lesson.source)).collect()
 }
@@ -28,25 +28,106 @@ fn narration(step: &Step) -> String {
 
 #[test]
 fn most_lessons_have_a_task_that_names_no_command() {
-    let mut with_task = Vec::new();
+    let mut without_task = Vec::new();
     for script in scripts() {
-        for task in script.steps.iter().filter(|step| step.kind_name() == "task") {
-            assert!(!narration(task).contains("`:"), "{}", script.name);
-            with_task.push(script.name[..2].to_owned());
+        let tasks: Vec<&Step> = script.steps.iter().filter(|step| step.kind_name() == "task").collect();
+        for text in tasks.iter().map(|task| narration(task)) {
+            assert!(!text.contains("`:") && ShellLine::all_in(&text).is_empty(), "{text}");
+        }
+        without_task.extend(tasks.is_empty().then(|| script.name[..2].to_owned()));
+    }
+    assert_eq!(without_task, ["07"]);
+}
+
+#[test]
+fn hints_only_name_the_labs_commands_for_faults_and_for_the_clients() {
+    for script in scripts() {
+        for step in &script.steps {
+            let texts = [narration(step), step.hints.join(" "), format!("{:?}", step.feedback)].join(" ");
+            for typed in texts.split("`:").skip(1) {
+                let verb = typed.split([' ', '`']).next().unwrap();
+                assert!(
+                    ["kill", "slow", "readers", "eject"].contains(&verb),
+                    "{}: {verb}",
+                    script.name
+                );
+            }
         }
     }
-    assert_eq!(with_task, ["01", "08", "09", "11", "03", "05", "28", "31", "32"]);
+}
+
+/// How much a step helps the learner, from the most to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Help {
+    /// A turn shows the command.
+    Shown,
+    /// A task only has it in a hint.
+    Named,
+    /// The same, and the lab's commands are refused.
+    Needed,
+}
+
+/// Each turn and task of the stage, with its help and the real commands that it takes.
+fn work_of_the_stage() -> Vec<(Help, String)> {
+    let lab = crate::support::models::live(2, "");
+    let real_commands = |command: &Command| match command.by_hand(lab.first_group()) {
+        Some(by_hand) => format!("{:?}", by_hand.lines),
+        None => command.to_string(),
+    };
+
+    let mut work = Vec::new();
+    for script in scripts() {
+        for (at, step) in script.steps.iter().enumerate() {
+            if step.by_learner {
+                work.push((Help::Shown, step.commands().iter().map(real_commands).collect()));
+            } else if step.kind_name() == "task" {
+                let goal = &script.steps[script.goal_step_of_task(at)];
+                let lines = ShellLine::all_in(goal.hints.last().unwrap());
+                let help = if goal.shell_only { Help::Needed } else { Help::Named };
+                work.push((help, format!("{lines:?}")));
+            }
+        }
+    }
+    work
+}
+
+#[test]
+fn five_skills_are_shown_once_and_are_needed_in_the_end() {
+    let work = work_of_the_stage();
+    for skill in [
+        "FROM pg_stat_replication",
+        "SET synchronous_standby_names",
+        "pg_basebackup",
+        "pg_promote()",
+        "SET primary_conninfo",
+    ] {
+        let uses = work.iter().filter(|(_, commands)| commands.contains(skill));
+        let helps: Vec<Help> = uses.map(|(help, _)| *help).collect();
+        let is_in_order = matches!(
+            &helps[..],
+            [Help::Shown, between @ .., Help::Needed] if !between.contains(&Help::Shown)
+        );
+        assert!(is_in_order, "{skill}: {helps:?}");
+    }
 }
 
 #[test]
 fn the_stage_is_short_and_cites_lessons_by_their_titles() {
-    let texts: Vec<String> = scripts()
+    let words_of = |scripts: &[Script]| -> Vec<String> {
+        let texts: Vec<String> = scripts.iter().flat_map(|script| &script.steps).map(narration).collect();
+        texts.join(" ").split_whitespace().map(str::to_lowercase).collect()
+    };
+    let earlier_stage = [
+        "01", "02", "03", "05", "06", "07", "08", "09", "11", "28", "31", "32", "51",
+    ];
+    let earlier: Vec<Script> = released::lessons()
         .iter()
-        .flat_map(|script| &script.steps)
-        .map(narration)
+        .filter(|lesson| lesson.release == "6d6c0c47" && earlier_stage.contains(&&lesson.name[..2]))
+        .map(|lesson| replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script)
         .collect();
-    let words: Vec<String> = texts.join(" ").split_whitespace().map(str::to_lowercase).collect();
-    assert!(words.len() <= 7_500, "{}", words.len());
+    let words = words_of(&scripts());
+    println!("{} words, and {} before", words.len(), words_of(&earlier).len());
+    assert!(words.len() <= words_of(&earlier).len());
 
     let is_citation =
         |pair: &&[String]| pair[0].contains("lesson") && pair[1].starts_with(|c: char| c.is_ascii_digit());
@@ -57,7 +138,7 @@ fn the_stage_is_short_and_cites_lessons_by_their_titles() {
 fn every_turn_that_changes_the_cluster_is_judged_by_its_effect() {
     // The lab knows the effect of the first seven by itself, and the others only measure.
     let needs_no_condition = [
-        "sync", "kill", "stop", "start", "replay", "promote", "add", "trace", "compare", "verify",
+        "sync", "kill", "stop", "start", "replay", "promote", "follow", "trace", "compare",
     ];
     for script in scripts() {
         let turns = script.steps.iter().filter(|step| step.by_learner);

@@ -148,7 +148,7 @@ fn screen_shows_the_highlighted_group() {
         view.sync_with_lesson(lab);
         let group = lab.group_at(view.group).group_name.clone().unwrap();
         let drawn = picture(lab, &view, (160, 45));
-        assert!(drawn.contains(&format!("replab · group {group}")), "{drawn}");
+        assert!(drawn.contains(&format!("replab · {group}: ")), "{drawn}");
         group
     };
     assert_eq!(shown(&lab.model, ""), name("b"));
@@ -279,7 +279,7 @@ fn lesson_shows_one_panel() {
         "Writes ·",
         "Commit latency",
         "Slots and disk",
-        "╭ Timeline",
+        "╭ History",
     ];
     for size in SIZES {
         let mut model = reads(models::frozen(), "One.", &["slots"]);

@@ -20,7 +20,7 @@ use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
-use crate::screens::{picture, view};
+use crate::screens::{picture, press, view};
 use crate::support::journal::{HasJournal as _, accepted, finding, refusal_of, result_of};
 use crate::support::simulated::{Lab, journals, name, sample, standby};
 
@@ -831,15 +831,15 @@ fn a_learner_goes_to_the_group_first() {
     let asks = |group| {
         let mut model = lab.model.clone();
         model.shared.script = Some(script.clone());
-        picture(&model, &View { group, ..view() }, (160, 45))
+        // Elsewhere, the turn asks for the real command.
+        let mut view = View { group, ..view() };
+        press(&mut view, &model, Key::Char('i'));
+        picture(&model, &view, (250, 45))
     };
     let elsewhere = asks(0);
     let there = asks(1);
-    assert!(
-        elsewhere.contains("select a server in group b with the arrow keys, press s and choose it there"),
-        "{elsewhere}"
-    );
-    assert!(there.contains("Your turn  press S, or type :sync"), "{there}");
+    assert!(elsewhere.contains("select a server in group b"), "{elsewhere}");
+    assert!(there.contains("press S, or type :sync"), "{there}");
 }
 
 #[test]

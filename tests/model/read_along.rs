@@ -118,10 +118,15 @@ pub fn read_along(name: &str) -> Vec<(usize, Lab)> {
     for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
             let mut read = lab.clone();
-            read.shared
-                .script
-                .iter_mut()
-                .for_each(|script| script.interactive = true);
+            let script = read.shared.script.as_mut().unwrap();
+            script.interactive = true;
+            // The recorded lab has only waited at this text for its panels.
+            if matches!(script.progress, StepProgress::Refreshing { .. }) {
+                script.progress = match script.steps[script.at].kind {
+                    StepKind::Ask(_) => StepProgress::Asking(now),
+                    _ => StepProgress::Reading(now),
+                };
+            }
             update(&mut read, now, msg.clone());
 
             for text in texts {

@@ -92,9 +92,10 @@ fn every_learner_action_is_explained() {
                 .strip_prefix("shell ")
                 .map_or_else(|| asked.clone(), |node| format!("{node}$ "));
             let is_sql = asked.starts_with("sql ");
+            let is_typed = reported.contains("press $ for");
 
             if !reported.contains("Your turn")
-                || !(is_sql || reported.contains(&asked))
+                || !(is_sql || is_typed || reported.contains(&asked))
                 || ["line more", "lines more"].iter().any(|more| drawn.contains(more))
             {
                 wrong.push(format!("{name}, {asked}:\n{drawn}"));

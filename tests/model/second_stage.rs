@@ -50,7 +50,7 @@ fn every_lesson_has_a_task_and_ends_on_its_summary() {
 fn the_last_lesson_needs_nothing_that_the_others_have_not_taught() {
     let mut scripts = scripts();
     let exercise = scripts.pop().unwrap();
-    scripts.push(replab_scenario::load("02").unwrap().script);
+    scripts.extend(["02", "08"].map(|lesson| replab_scenario::load(lesson).unwrap().script));
     let taught: String = scripts.iter().flat_map(|script| &script.steps).map(narration).collect();
 
     let solution = exercise.steps.iter().filter(|step| step.is_solution);

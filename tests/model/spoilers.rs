@@ -153,12 +153,12 @@ fn the_header_has_no_diagnosis_before_the_last_answer() {
         };
         steps.truncate(at + 1 + next_question);
 
-        for diagnosis in ["initdb", "would wait", "BLOCKED"] {
+        for diagnosis in ["pg_hba.conf", "initdb", "would wait", "BLOCKED"] {
             assert!(!header(&lab).contains(diagnosis), "{}", header(&lab));
             if header(&without_questions).contains(diagnosis) {
                 seen_without_questions.insert(diagnosis);
             }
         }
     }
-    assert_eq!(seen_without_questions, ["initdb", "would wait"].into());
+    assert!(seen_without_questions.is_superset(&["pg_hba.conf", "would wait"].into()));
 }

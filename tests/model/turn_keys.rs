@@ -1,4 +1,4 @@
-//! Every "Your turn" can be done with the keys that it names. `evidence.rs` checks that for each lesson.
+//! Every "Your turn" can be done with the keys that it names, and a DBA's work with the lab's command too. `evidence.rs` checks that for each lesson.
 
 use replab_model::Lab;
 use replab_ui::View;
@@ -30,11 +30,16 @@ pub fn named_keys_do_the_turn(lab: &Lab) -> bool {
         }
     }
 
+    let typed: Vec<Key> = format!(":{wanted}").chars().map(Key::Char).collect();
     let mut keys: Vec<Key> = match instruction(&view).strip_prefix("press ") {
         Some(rest) => rest.chars().take(1).map(Key::Char).collect(),
-        None if instruction(&view).starts_with("type :") => format!(":{wanted}").chars().map(Key::Char).collect(),
+        None if instruction(&view).starts_with("type :") => typed.clone(),
         None => return false,
     };
+    if script.asks_for_real_commands(lab.group_at(view.group)) {
+        assert_eq!(keys, [Key::Char('$')]);
+        keys = typed;
+    }
     keys.extend(wanted.sql().map(|_| Key::Up));
     let mut intents: Vec<Intent> = keys.into_iter().flat_map(|key| press(&mut view, lab, key)).collect();
     for _ in ["the key's window", "a confirmation"] {

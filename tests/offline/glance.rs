@@ -92,7 +92,7 @@ fn the_layout_never_changes_by_itself() {
                 layouts.insert(titles.collect::<Vec<_>>());
             });
             assert_eq!(layouts.len(), 1, "{name} at {size:?}: {layouts:?}");
-            assert_eq!(layouts.first().unwrap()[0].1, "Timeline");
+            assert_eq!(layouts.first().unwrap()[0].1, "History");
         }
     }
 }
@@ -336,7 +336,7 @@ fn the_projector_view_fills_the_screen_and_holds_still() {
             let screen = picture(lab, view, size);
 
             let row_of = |text: &str| screen.lines().skip(3).position(|line| line.contains(text));
-            layouts.insert((row_of(" s2 ").unwrap(), row_of("╭ Timeline").unwrap()));
+            layouts.insert((row_of(" s2 ").unwrap(), row_of("╭ History").unwrap()));
             let blank = screen.lines().filter(|line| line.is_empty()).count();
             assert!(blank * 3 <= usize::from(size.1), "{screen}");
         });

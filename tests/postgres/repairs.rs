@@ -392,12 +392,12 @@ on_backends! { shape_of("61"); rows_are_copied_into_the_restore; }
 type Attempt<'a> = (&'a [&'a str], Verdict);
 
 /// For the lessons that need a newer PostgreSQL than the installed one may be.
-async fn attempt_in_docker(lesson: &str, attempts: &[Attempt<'_>]) {
+async fn attempt_in_docker(lesson: &str, task: usize, attempts: &[Attempt<'_>]) {
     let (topology, writer) = shape_of(lesson);
     let Some(mut harness) = Harness::in_docker(18, topology, writer).await else {
         return;
     };
-    open_task(&mut harness, script_of(lesson, ""), 1).await;
+    open_task(&mut harness, script_of(lesson, ""), task).await;
     for (lines, expected) in attempts {
         attempt(&mut harness, lines, *expected).await;
     }
@@ -411,11 +411,11 @@ async fn all_prices_are_deleted() {
         "sql a DELETE FROM replab.items",
         "diff a b",
     ];
-    attempt_in_docker("48", &[(&lines, Untested)]).await;
+    attempt_in_docker("48", 1, &[(&lines, Untested)]).await;
 }
 
 #[lab_test(extended, multi_thread, lesson = "47")]
 async fn subscriber_is_only_slowed_down() {
     let lines = [set!("a1", "synchronized_standby_slots = ''"), "slow a1 b 400ms"];
-    attempt_in_docker("47", &[(&lines, Refused(ClaimUnmet, "standby"))]).await;
+    attempt_in_docker("47", 1, &[(&lines, Refused(ClaimUnmet, "standby"))]).await;
 }

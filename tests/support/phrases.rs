@@ -210,7 +210,7 @@ phrases! {
     }
     "src/ui/panels/lesson/turn.rs" {
         YOUR_TURN = "Your turn";
-        BY_HAND = "By hand";
+        SHELL_SHOWS_COMMANDS = "for a shell, which shows";
         LAB_DOES_IT = "Space: the lab does it";
         WRONG_SHELL = "this is {}'s shell";
         FIX_OFFER_IN_SHELL = "After Ctrl-] or F12, Y shows a fix";

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use replab_model::Shared;
 use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_scenario::course::Course;
-use replab_ui::saved_progress::SavedProgress;
+use replab_ui::saved_progress::{SavedProgress, StageStatus};
 
 use super::{
     LatestLesson, can_be_resumed, change_progress, counts_as_completed, key_of, progress_dir_of, record_completion,
-    record_latest_lesson,
+    record_latest_lesson, saved_progress_and_warning,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -58,6 +58,8 @@ pub(crate) struct ProgressTracker {
     pub status: SavedProgress,
     /// Whether the drill that has ended has a cause that the learner hasn't met.
     pub has_another_cause: bool,
+    /// None until the lesson has ended.
+    pub stage_status: Option<StageStatus>,
 }
 
 impl ProgressTracker {
@@ -134,6 +136,8 @@ impl ProgressTracker {
 
         if self.saved == Position::End && counts_as_completed(script, course) {
             record_completion(dir, script)?;
+            let (progress, _) = saved_progress_and_warning(course);
+            self.stage_status = progress.stage_status(script, course);
         }
         Ok(warning)
     }

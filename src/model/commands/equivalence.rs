@@ -66,6 +66,14 @@ impl Command {
         self.sql().is_some() || self.shell_script().is_some()
     }
 
+    /// Whether it crashes or freezes a server, which a DBA wouldn't do.
+    pub(crate) fn is_server_fault(&self) -> bool {
+        matches!(
+            self.split_group().1,
+            Self::Node(NodeCommand::PowerAction(PowerAction::Kill | PowerAction::Freeze, _))
+        )
+    }
+
     /// Whether it asks why a node is broken.
     pub(crate) fn is_why(&self) -> bool {
         matches!(self.split_group().1, Self::Why(_))

@@ -37,8 +37,8 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
             .ok_or_else(|| unknown_node_message(lab, name))?;
         match found {
             Some((other, first)) if other != group => {
-                let subscriptions = &lab.shared.subscription_status;
-                if facts.crosses_groups && subscriptions.iter().any(|status| status.uses_link_between(first, name)) {
+                let mut subscriptions = lab.shared.drawn_subscriptions();
+                if facts.crosses_groups && subscriptions.any(|status| status.uses_link_between(first, name)) {
                     continue;
                 }
                 return Err(format!(

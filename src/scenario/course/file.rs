@@ -110,6 +110,7 @@ fn read_stages(
         stages.push(Stage {
             title: read_title(reader, &table),
             lessons: selected,
+            seeds: table.numbers("seeds").into_iter().map(u64::from).collect(),
         });
     }
 
@@ -117,6 +118,7 @@ fn read_stages(
     stages.push(Stage {
         title: "Core path".to_owned(),
         lessons: core.difference(&on_path).copied().collect(),
+        seeds: Vec::new(),
     });
     stages.retain(|stage| !stage.lessons.is_empty());
     stages

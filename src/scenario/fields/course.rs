@@ -83,6 +83,11 @@ static STAGE: TableSchema = TableSchema {
             FieldKind::Texts,
             "lessons from the parts, in the order to play them",
         ),
+        optional_field(
+            "seeds",
+            FieldKind::Integers(0, u32::MAX),
+            "the seeds that its drills get when a learner arrives from the stage",
+        ),
     ],
 };
 

@@ -40,7 +40,11 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
         return 0;
     }
 
-    let widths = Widths::of(table, inner.width);
+    // A lesson's text says how to read the table, and only needs the columns that it mentions.
+    let is_in_lesson = model.shared.script.is_some() && view.focus != Panel::Compared;
+    let mentions = Mentions::in_current_lesson(model);
+    let is_mentioned = |column: ComparisonColumn| column.short_heading().split(' ').all(|word| mentions.contains(word));
+    let widths = Widths::of(table, inner.width, |column| !is_in_lesson || is_mentioned(column));
     let heads = widths
         .columns
         .iter()
@@ -53,7 +57,6 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
         .filter_map(|case| case.get(widths.bar_column()?))
         .fold(0.0, f64::max);
     let body = widgets::skip_top_rows(inner, 1);
-    let mentions = Mentions::in_current_lesson(model);
     let ranked = table
         .cases
         .iter()
@@ -79,8 +82,10 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
         widgets::draw_row(buf, row, &widths.row_cells(&case.label, values, bar));
     }
 
-    let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
-    widgets::lines(buf, widgets::skip_top_rows(body, table.cases.len() as u16 + 1), notes);
+    if !is_in_lesson {
+        let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
+        widgets::lines(buf, widgets::skip_top_rows(body, table.cases.len() as u16 + 1), notes);
+    }
     // The bars are the point of this panel.
     shortfall + usize::from(widths.bar < MIN_BAR_WIDTH)
 }
@@ -92,7 +97,8 @@ struct Widths {
 }
 
 impl Widths {
-    fn of(table: &ComparisonTable, width: u16) -> Self {
+    /// The first column is always wanted.
+    fn of(table: &ComparisonTable, width: u16, is_wanted: impl Fn(ComparisonColumn) -> bool) -> Self {
         let name_widths = table.cases.iter().map(|case| prose::width(&case.label));
         let name = name_widths.max().unwrap_or(0).min(MAX_NAME_WIDTH) as u16;
         let column_width = |column: ComparisonColumn| {
@@ -107,6 +113,10 @@ impl Widths {
         // Between regions, the times of local queries differ only by noise.
         wanted.sort_by_key(|column| *column != ComparisonColumn::Abroad);
         for column in wanted {
+            if !columns.is_empty() && !is_wanted(column) {
+                continue;
+            }
+
             let need = column_width(column) + 1;
             // The first metric and its bar come before all others.
             let bar_width = if columns.is_empty() || width < NARROW {

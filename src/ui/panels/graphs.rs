@@ -90,25 +90,20 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
     }
 
     let now = model.shared.now;
-    let age_us = model
-        .group
-        .history
-        .recent_points()
-        .next()
-        .map_or(0, |oldest| now.us_since(oldest.at));
+    let history = &model.group.history;
+    let oldest = history.recent_points().next().map_or(now, |oldest| oldest.at);
+    let age_us = now.us_since(oldest);
     let window_us = WINDOWS_US.into_iter().find(|us| *us >= age_us).unwrap_or(WINDOWS_US[2]);
-    let from = Stamp(now.0 - window_us.min(age_us));
-    let to = Stamp(from.0.saturating_add(window_us));
+    let usual_start = Stamp(now.0 - window_us.min(age_us));
+    let from = start_for_text(model).map_or(usual_start, |start| start.min(usual_start));
+    let to = Stamp(usual_start.0.saturating_add(window_us));
     let axis_row = widgets::last_row(plot_area(inner));
     let axis = TimeAxis::covering(from, to, axis_row.width.into(), TICK_COLUMNS);
 
     let start = axis.period().start;
-    let points: Vec<&ChartPoint> = model
-        .group
-        .history
-        .recent_points()
-        .skip_while(|point| point.at < start)
-        .collect();
+    let older = history.whole_run_points().take_while(|point| point.at < oldest);
+    let all = older.chain(history.recent_points());
+    let points: Vec<&ChartPoint> = all.skip_while(|point| point.at < start).collect();
 
     let data = GraphData {
         model,
@@ -134,6 +129,17 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
     }
 
     plot::draw_time_axis(buf, axis_row, axis, &view.theme);
+}
+
+/// While a lesson's text is about a graph, what happened just before it doesn't scroll away.
+fn start_for_text(model: Model) -> Option<Stamp> {
+    let script = model.shared.script.as_ref()?;
+    let mut highlighted = script.highlights().iter().filter_map(Panel::for_highlight);
+    highlighted.find(|panel| matches!(panel, Panel::Lag | Panel::Latency | Panel::Throughput))?;
+
+    let appeared = script.progress.started_at()?;
+    let first = model.group.history.whole_run_points().next()?.at;
+    Some(Stamp(appeared.0.saturating_sub(WINDOWS_US[0])).max(first))
 }
 
 /// Below the legend, and right of the labels.
@@ -334,9 +340,9 @@ fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
     marks.split_off(marks.len().saturating_sub(MAX_MARKS))
 }
 
-/// The command that an entry starts; None for other entries, for SQL, and for the lab's own commands.
+/// The command that an entry starts; None for other entries, for SQL and shell commands, and for the lab's own commands.
 fn command_mark_label(entry: &JournalEntry) -> Option<String> {
     let command = entry.given_command()?;
-    let is_marked = entry.actor != Actor::Lab && command.sql().is_none();
+    let is_marked = entry.actor != Actor::Lab && command.sql().is_none() && command.shell_script().is_none();
     is_marked.then(|| prose::clip(&command.to_string(), MAX_MARK_WIDTH))
 }

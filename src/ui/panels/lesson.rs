@@ -14,6 +14,7 @@ use replab_scenario::recipes::related_recipes;
 
 use crate::next_lesson::NextLesson;
 use crate::panels::shop;
+use crate::saved_progress::StageStatus;
 use crate::text::{markdown, metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Medium, Panel, View};
@@ -422,7 +423,8 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
         };
 
         let text_style = if style == theme.bad { style.bold() } else { theme.strong };
-        spans.extend([Span::styled(sign, style), Span::styled(text, text_style)]);
+        spans.push(Span::styled(sign, style));
+        spans.extend(next::with_keys(&text, text_style, theme));
     }
 
     let mut lines = prose::wrap_spans(&spans, width, 0);
@@ -493,14 +495,11 @@ fn footer_lines(
         _ if offers_rebuild => lines.extend(rebuild::offer_lines(script, model, width, view)),
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
         (None, None) if script.is_over() => {
-            if matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
+            let is_complete = matches!(view.stage_status, Some(StageStatus::Complete(_)));
+            if is_complete && matches!(view.next_lesson, NextLesson::FirstDrill(_)) {
                 lines.extend(prose::wrap(END_OF_CORE_PATH, theme.strong, width));
-            } else if let Some(stage) = &view.ending_stage {
-                lines.extend(prose::wrap(
-                    &format!("This lesson completes the stage \"{stage}\"."),
-                    theme.strong,
-                    width,
-                ));
+            } else if let Some(status) = &view.stage_status {
+                lines.extend(prose::wrap(&status.describe(), theme.strong, width));
             }
             if let Some(missing) = view.saved_progress.describe(script) {
                 lines.extend(prose::wrap(&missing, theme.warn, width));

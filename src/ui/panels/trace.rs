@@ -112,14 +112,13 @@ impl Diagram<'_> {
         let rule = self.trace.rule_label();
         let level = self.trace.plan.level;
         let width = usize::from(area.width).saturating_sub(4);
-        let titles = if self.trace.is_asynchronous() && level == CommitLevel::On {
+        let whole = format!("{name} · {rule} · synchronous_commit = {level}");
+        let titles = match level {
             // Without a rule, the default level would only look like a contradiction.
-            vec![format!("{name} · {rule}")]
-        } else {
-            vec![
-                format!("{name} · {rule} · synchronous_commit = {level}"),
-                format!("{name} · {rule} · {level}"),
-            ]
+            CommitLevel::On if self.trace.is_asynchronous() => vec![format!("{name} · {rule}")],
+            // A bare "on" would say nothing.
+            CommitLevel::On => vec![whole, format!("{name} · {rule}")],
+            _ => vec![whole, format!("{name} · {rule} · {level}")],
         };
         let beside_hint = prose::first_fitting(&titles, width.saturating_sub(prose::width(&hint) + 3));
         let shortest = prose::clip(&format!("{level} · {rule}"), width);

@@ -10,13 +10,15 @@ use replab_model::cluster::command::Rate;
 use replab_model::cluster::network::links::Traffic;
 use replab_model::cluster::work::loss::LossSeverity;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
+use replab_model::lessons::script::Script;
 use replab_model::vocabulary::text::capitalize;
 
 use crate::panels::shop;
+use crate::screen::layout::lesson::highlighted_so_far;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
-use crate::view::View;
-use crate::widgets::rows::Shortfall;
+use crate::view::{Panel, View};
+use crate::widgets::rows::{self, Importance, Shortfall};
 use crate::widgets::{self, draw_text_at};
 
 pub(crate) const RATE_UNIT: &str = " writes/s";
@@ -30,6 +32,12 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
     let theme = &view.theme;
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
+    if let Some(verification) = &model.verification
+        && is_only_tally_needed(model, verification)
+    {
+        return draw_tally(buf, inner, verification, theme);
+    }
+
     let mut top = shop::activity_lines(model, width, theme);
 
     // The numbers of a writer that never wrote would be taken for the shop's.
@@ -64,6 +72,45 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
     let lacks_verdict = below.is_empty() && !verdict.is_empty();
     widgets::draw_text_or_offer(buf, below, verdict, offer);
     usize::from(lacks_verdict)
+}
+
+/// A lesson's text explains a verdict itself, and only needs its numbers.
+fn is_only_tally_needed(model: Model, verification: &Verification) -> bool {
+    let is_simple = verification.evaluated && verification.sides.is_empty() && model.shared.shop.is_none();
+    let is_explained = highlighted_so_far(model).any(|panel| panel == Panel::Writes)
+        && !model.shared.script.as_ref().is_some_and(Script::has_open_task);
+    is_simple && is_explained && why_verdict_is_stale(model, verification).is_none()
+}
+
+/// How many of the acknowledged writes each server had.
+fn draw_tally(buf: &mut Buffer, area: Rect, verification: &Verification, theme: &Theme) -> Shortfall {
+    const WIDTHS: [u16; 4] = [6, 12, 8, 8];
+    let heads = ["", "acknowledged", "present", "missing"].map(|head| Span::styled(head, theme.dim));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(&WIDTHS, 1, heads));
+
+    let is_primary = |name| verification.primary.as_ref() == Some(name);
+    let nodes = verification.nodes.iter();
+    let ranked = nodes.map(|(name, tally)| (Importance::essential_if(is_primary(name)), (name, tally)));
+    let (visible, shortfall) = rows::lay_out(buf, widgets::skip_top_rows(area, 1), ranked, (1, 0), theme);
+    for ((name, tally), row) in visible {
+        let count = |count: u64, style: Style| match tally.unreadable {
+            Some(_) => Span::styled("unknown", theme.dim),
+            None => Span::styled(metrics::format_count(count), style),
+        };
+        let missing_style = match tally.missing {
+            0 => theme.good,
+            _ if is_primary(name) => theme.bad.bold(),
+            _ => theme.warn,
+        };
+        let spans = [
+            Span::styled(name.as_str(), theme.strong),
+            Span::raw(metrics::format_count(verification.acked_count)),
+            count(tally.present, Style::new()),
+            count(tally.missing, missing_style),
+        ];
+        widgets::draw_row(buf, row, &widgets::table_row_cells(&WIDTHS, 1, spans));
+    }
+    shortfall
 }
 
 /// The connections of the user's applications to this group; None if there are none.

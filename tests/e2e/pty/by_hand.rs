@@ -56,16 +56,6 @@ const BY_HAND: &[Detour] = &[
         ],
     ),
     (
-        "names = 'FIRST 1",
-        &[
-            Shell(
-                "p",
-                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
-            ),
-            Sees(FeedbackWhen("rule != off")),
-        ],
-    ),
-    (
         "host=localhost",
         &[
             Shell("s1", "touch standby.signal"),
@@ -84,13 +74,6 @@ const BY_HAND: &[Detour] = &[
                 r#"echo 'primary_conninfo = '"'"'host=$P_HOST'"'" >> $PGDATA/postgresql.conf; pg_ctl reload"#,
             ),
             Sees(FeedbackFrom("s1", "*'$'*)")),
-        ],
-    ),
-    (
-        "names = ''",
-        &[
-            ForgetsReload("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = ''""#),
-            Sees(NotReloaded("p", "postgresql.auto.conf")),
         ],
     ),
     ("pg_ctl stop", STOPS_THE_PRIMARY),
@@ -114,7 +97,17 @@ const BY_HAND: &[Detour] = &[
             ),
             Shell("s1", "pg_ctl start -l ~/server.log"),
             Sees(FeedbackFrom("p", "lower(application_name) <> 's1'")),
-            Shell("s1", "pg_ctl stop; rm -r $PGDATA"),
+            Instead("s1", "psql -c 'ALTER SYSTEM SET cluster_name = s1'; pg_ctl restart"),
+        ],
+    ),
+    (
+        "task 1",
+        &[
+            Key("f"),
+            Sees(Text(phrases::NO_LAB_COMMANDS)),
+            ForgetsReload("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'""#),
+            Sees(NotReloaded("p", "postgresql.auto.conf")),
+            Shell("p", "pg_ctl reload"),
         ],
     ),
 ];
@@ -544,12 +537,12 @@ const LAG: &[Detour] = &[
 ];
 
 const FIRST_N: &[Detour] = &[
-    ("(s1, s2, s3)", TYPES_OUTSIDE_THE_SHELL),
-    ("(s1, s2, s3)", PRESSES_THE_WRONG_KEY),
+    ("start s1", TYPES_OUTSIDE_THE_SHELL),
     (
-        "(s1, s2, s3)",
-        &[Shell("s3", "pg_ctl stop"), Sees(Stopped("s3")), Retry],
+        "start s1",
+        &[Shell("s2", "true"), Sees(Filled(phrases::WRONG_SHELL, &["s2"]))],
     ),
+    ("start s1", &[Shell("s3", "pg_ctl stop"), Sees(Stopped("s3")), Retry]),
 ];
 
 const QUORUM: &[Detour] = &[
@@ -559,17 +552,38 @@ const QUORUM: &[Detour] = &[
 ];
 
 const CONFLICTS: &[Detour] = &[
-    ("diff", TYPES_OUTSIDE_THE_SHELL),
-    ("diff", PRESSES_THE_WRONG_KEY),
-    ("diff", &[Shell("a", "pg_ctl stop"), Sees(Stopped("a")), Retry]),
+    ("CREATE SUBSCRIPTION", TYPES_OUTSIDE_THE_SHELL),
+    (
+        "CREATE SUBSCRIPTION",
+        &[
+            Shell("a", "psql -c 'SELECT 1'"),
+            Sees(Filled(phrases::WRONG_SHELL, &["a"])),
+            Shell(
+                "b",
+                r#"psql -c "CREATE SUBSCRIPTION from_a CONNECTION 'host=$A_HOST port=$A_PORT dbname=lab user=replab' PUBLICATION shop""#,
+            ),
+            Sees(FeedbackFrom("b", "suborigin <> 'none'")),
+            Instead("b", "psql -c 'ALTER SUBSCRIPTION from_a SET (origin = none)'"),
+        ],
+    ),
 ];
 
 const REGIONS: &[Detour] = &[
-    ("conflict-policy", TYPES_OUTSIDE_THE_SHELL),
-    ("conflict-policy", PRESSES_THE_WRONG_KEY),
+    ("kill us", TYPES_OUTSIDE_THE_SHELL),
     (
-        "conflict-policy",
-        &[Shell("eu", "pg_ctl stop"), Sees(Stopped("eu")), Retry],
+        "task 1",
+        &[
+            Shell(
+                "eu",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = '*'"; pg_ctl reload"#,
+            ),
+            Sees(FeedbackWhen("rule(eu) != off")),
+            Shell(
+                "eu",
+                "psql -c 'ALTER SYSTEM RESET synchronous_standby_names'; pg_ctl reload",
+            ),
+            Sees(FeedbackWhen("rule(us) = off")),
+        ],
     ),
 ];
 
@@ -579,23 +593,29 @@ const ROUND_TRIPS: &[Detour] = &[
     ("compare statements", STOPS_THE_PRIMARY),
 ];
 
-const LOSE_NOTHING: &[Detour] = &[(
-    "task 1",
-    &[
-        Shell("s2", "pg_ctl stop"),
-        Sees(FeedbackWhen("streaming < 2")),
-        Shell("s2", "pg_ctl start -l ~/server.log"),
-        Command("commit local"),
-        Command("sync any 1 (s1, s2)"),
-        Sees(FeedbackWhen("level_flushes = no")),
-        Shell(
-            "p",
-            r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
-        ),
-        Command("commit on"),
-        Sees(FeedbackWhen("commits_per_s < 10")),
-    ],
-)];
+const LOSE_NOTHING: &[Detour] = &[
+    (
+        "task 1",
+        &[
+            Shell("s2", "pg_ctl stop"),
+            Sees(FeedbackWhen("streaming < 2")),
+            Shell("s2", "pg_ctl start -l ~/server.log"),
+            Shell(
+                "p",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'sl'"; pg_ctl reload"#,
+            ),
+            Sees(FeedbackWhen("commits_per_s < 10")),
+        ],
+    ),
+    (
+        "task 2",
+        &[
+            Shell("s1", "pg_ctl promote"),
+            Sees(Filled(phrases::LOST_BY_PROMOTION, &["s2", "s1"])),
+            Retry,
+        ],
+    ),
+];
 
 const LEADER_KEY: &[Detour] = &[
     ("kill p", TYPES_OUTSIDE_THE_SHELL),
@@ -784,9 +804,8 @@ lessons! {
 fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
     for (name, _) in replab_scenario::SHIPPED {
         let is_core = replab_scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
-        // A drill doesn't guide its learner.
         let script = replab_scenario::load(name).unwrap().script;
-        let is_shell_exercise = script.drill.is_none() && script.steps.iter().any(|step| step.shell_only);
+        let is_shell_exercise = script.steps.iter().any(|step| step.shell_only);
 
         let detours = PLAYED
             .iter()
@@ -796,7 +815,11 @@ fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
             .flat_map(|(_, acts)| *acts)
             .filter(|act| matches!(act, Sees(_) | TypesOutside(_)))
             .count();
-        assert!(named >= 3 || !(is_core || is_shell_exercise), "{name} has {named}");
+        // A drill doesn't guide its learner.
+        assert!(
+            named >= 3 || script.drill.is_some() || !(is_core || is_shell_exercise),
+            "{name} has {named}"
+        );
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use replab_model::cluster::command::ShellLine;
+use replab_model::cluster::command::{Command, ShellLine};
 use replab_model::lessons::script::{Step, StepKind};
 
 use super::expected::{Expected, shows};
@@ -370,7 +370,7 @@ impl<S: Screen> Learner<S> {
                 self.terminal.until_text("○ ");
                 self.take_detours(steps, at);
             }
-            StepKind::Goal { .. } => self.solve(step),
+            StepKind::Goal { .. } => self.solve(step, &steps[..at]),
             StepKind::Ask(question) => {
                 if shell_has_keys(&self.terminal.text()) {
                     self.terminal.until_text(phrases::ANSWER_KEYS_IN_SHELL);
@@ -395,7 +395,7 @@ impl<S: Screen> Learner<S> {
         }
 
         let screen = self.terminal.text();
-        if screen.contains(phrases::BY_HAND) || !shown_commands(&screen).is_empty() {
+        if screen.contains(phrases::SHELL_SHOWS_COMMANDS) || !shown_commands(&screen).is_empty() {
             self.open_shell();
             self.type_shown_commands(|shown| !shown.is_empty());
         } else {
@@ -406,14 +406,17 @@ impl<S: Screen> Learner<S> {
     }
 
     /// Takes every hint, and types its commands. The lab does what a shell can't.
-    fn solve(&mut self, goal: &Step) {
+    fn solve(&mut self, goal: &Step, earlier: &[Step]) {
         self.open_shell();
         for hint in &goal.hints {
             self.terminal.keys(HINT);
             self.type_commands_of(hint);
         }
 
-        if !goal.shell_only {
+        let solution = earlier.iter().rev().take_while(|step| step.is_solution);
+        let needs_lab = solution.flat_map(Step::commands).any(Command::is_shortcut);
+        let has_typed = goal.hints.iter().any(|hint| !ShellLine::all_in(hint).is_empty());
+        if !goal.shell_only && (needs_lab || !has_typed) {
             self.leave_shell();
             self.terminal.until_text(phrases::SOLUTION_OFFER);
             self.terminal.keys("H");

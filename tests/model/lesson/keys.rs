@@ -5,8 +5,17 @@ use std::collections::BTreeSet;
 use replab_model::lessons::script::{Step, StepKind};
 use replab_scenario::SHIPPED;
 
-/// Typed at the prompt, where no key does it; the hints name them.
-const ONLY_TYPED: [&str; 4] = ["file", "isolate", "raise", "restart"];
+/// Typed at the prompt; the tasks or their hints name them.
+const ONLY_TYPED: [&str; 8] = [
+    "conflict-policy",
+    "diff",
+    "file",
+    "isolate",
+    "raise",
+    "resolve",
+    "restart",
+    "verify",
+];
 
 /// This task is where the learner finds the key for it.
 const INTRODUCED_BY_TASK: [&str; 1] = ["01-first-steps: kill"];

@@ -143,10 +143,9 @@ fn the_key_line_has_the_keys_of_the_step() {
         reading.contains("$ shell") && !reading.contains("kill") && !reading.contains("stop"),
         "{reading}"
     );
-    assert!(
-        turn.contains("$ shell") && turn.contains("o stop") && !turn.contains("kill"),
-        "{turn}"
-    );
+    assert!(turn.contains("$ shell") && !turn.contains("stop"), "{turn}");
+    let fault = keys(&at_turn("09", "kill s1"));
+    assert!(fault.contains("k kill"), "{fault}");
 }
 
 #[test]

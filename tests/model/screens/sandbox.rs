@@ -451,7 +451,7 @@ fn the_chosen_panel_stays_whatever_happens() {
     for lab in [models::loaded, models::frozen, models::killed, models::promoted] {
         let lab = lab();
         for size in [(80, 24), (120, 30), (160, 45)] {
-            assert!(picture(&lab, &view(), size).contains("╭ Timeline"));
+            assert!(picture(&lab, &view(), size).contains("╭ History"));
 
             let mut chosen = at_panel(Panel::Slots);
             chosen.focus_on(Panel::Cluster);

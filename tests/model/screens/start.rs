@@ -280,7 +280,7 @@ fn search_gives_no_cause_away() {
 }
 
 #[test]
-fn the_course_continues_where_the_learner_was() {
+fn the_course_resumes_a_lesson_or_else_skips_none() {
     let mut menu = menu();
     let index = |number| {
         BUILT_IN
@@ -293,13 +293,18 @@ fn the_course_continues_where_the_learner_was() {
     for (latest, next) in [
         (None, 8),
         (Some(Latest::Left(index(50))), 50),
-        (Some(Latest::Finished(index(2))), 28),
+        (Some(Latest::Finished(index(2))), 6),
         (Some(Latest::Finished(index(50))), 6),
-        (Some(Latest::Finished(index(59))), 72),
+        (Some(Latest::Finished(index(59))), 6),
     ] {
         menu.latest = latest;
         assert_eq!(menu.next_lesson().unwrap().number, Some(next), "{latest:?}");
     }
+
+    for lesson in menu.lessons.iter_mut().filter(|lesson| lesson.is_core) {
+        lesson.result = Some("done".into());
+    }
+    assert_eq!(menu.next_lesson().unwrap().number, Some(72));
 }
 
 #[test]

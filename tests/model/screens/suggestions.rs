@@ -81,7 +81,7 @@ fn newest_result_comes_to_the_front() {
     view.sync_with_sandbox(&lab.model);
     assert_eq!(view.focus, Panel::Cluster);
     assert!(
-        picture(&lab.model, &view, (80, 24)).contains("[Timeline]"),
+        picture(&lab.model, &view, (80, 24)).contains("[History]"),
         "the picture has the readers"
     );
 

@@ -3,10 +3,10 @@
 
 use replab_model::Model;
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::FailureKind::ClaimUnmet;
+use replab_model::lessons::script::FailureKind::{ClaimUnmet, CommitUnprotected};
 use replab_model::lessons::script::{Script, Step};
 
-use super::Verdict::{Accepted, Explained, Refused};
+use super::Verdict::{Accepted, Explained, Forbidden, Refused};
 use super::{Attempt, UNTIL_REPLAYED, attempt, attempt_in_docker, open_task};
 use crate::support::built_in::{script, script_of, shape_of};
 use crate::support::harness::Harness;
@@ -15,8 +15,40 @@ const ORDER_BY_ORDER: &str =
     "p$ for n in $(seq 100); do echo \"INSERT INTO orders VALUES ('item $n');\"; done | psql -q";
 const COPY_ORDERS: &str =
     "p$ psql -c 'TRUNCATE orders'; seq -f 'item %g' 100 | psql -c 'COPY orders (item) FROM STDIN'";
+const COPY_WITHOUT_NAME: &str = "s2$ PGPASSWORD=secret pg_basebackup -h $P_HOST -p $P_PORT -U replicator -D $PGDATA -c fast -R; \
+    pg_ctl start";
+const POINT_AT_S2: &str = set!(
+    "s1",
+    "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'"
+);
 
 cases! {
+    both_standbys_catch_up: "06" "" 1,
+        ["s2$ psql -c 'SELECT pg_wal_replay_resume()'"] => Explained("other is still stale"),
+        ["s2$ psql -c 'SELECT pg_wal_replay_pause()'", "s1$ pg_ctl start"] => Explained("other is still stale"),
+        ["s2$ pg_ctl promote"] => Forbidden;
+    a_second_standby_is_added: "02" "" 1,
+        [COPY_WITHOUT_NAME] => Explained("don't wait"),
+        [set!("p", "synchronous_standby_names = 'ANY 1 (s1, s2)'")] => Explained("pg_stat_replication"),
+        [set!("p", "synchronous_standby_names = 'ANY 2 (*)'")] => Explained("no spare"),
+        [set!("p", "synchronous_standby_names = 'ANY 1 (*)'")] => Accepted;
+    the_cluster_is_prepared: "51" "" 1,
+        [set!("p", "synchronous_standby_names = 's1'")] => Explained("one failed standby"),
+        [set!("p", "synchronous_standby_names = 'ANY 2 (s1, s2)'")] => Explained("one failed standby"),
+        [set!("p", "synchronous_standby_names = 's2, s1'")] => Accepted;
+    the_standby_that_is_behind_is_promoted: "51" "" 2,
+        ["s1$ pg_ctl promote"] => Forbidden;
+    the_old_primary_is_started: "51" "" 2,
+        ["p$ pg_ctl start"] => Forbidden;
+    the_other_standby_follows: "51" "" 3,
+        ["s1$ echo \"primary_conninfo = 'host=$S2_HOST'\" >> $PGDATA/postgresql.conf; pg_ctl reload"] => Explained("overrides"),
+        [POINT_AT_S2] => Explained("its log"),
+        [set!("s1", "primary_slot_name = ''")] => Accepted;
+    the_new_primary_gets_a_rule: "51" "" 4,
+        [set!("s1", "synchronous_standby_names = 's1'")] => Explained("set on s1"),
+        [set!("s2", "synchronous_standby_names = 'p'")] => Explained("hanging"),
+        [set!("s1", "fsync = off"), set!("s2", "synchronous_standby_names = 's1'")] => Refused(CommitUnprotected, "fsync"),
+        [set!("s1", "fsync = on")] => Accepted;
     one_standby_is_left_behind: "01" "" 1,
         ["kill s2"] => Explained("s2"),
         ["start s2", "pause", "freeze s1"] => Explained("aren't writing"),
@@ -59,21 +91,44 @@ cases! {
 async fn servers_are_made_to_disagree() {
     let by_hand = [
         "isolate a",
-        "a$ psql -c \"UPDATE replab.items SET value = 'red' WHERE id = 1\"",
-        "b$ psql -c \"UPDATE replab.items SET value = 'blue' WHERE id = 1\"",
+        "a$ psql -c \"UPDATE items SET value = 'red' WHERE id = 1\"",
+        "b$ psql -c \"UPDATE items SET value = 'blue' WHERE id = 1\"",
     ];
     let attempts: [Attempt; 3] = [
+        (&["sql a UPDATE items SET value = 'blue'"], Explained("should be red")),
         (
-            &["sql a UPDATE replab.items SET value = 'blue'"],
-            Explained("should be red"),
-        ),
-        (
-            &["heal", "sql a UPDATE replab.items SET value = 'red'"],
+            &["heal", "sql a UPDATE items SET value = 'red'"],
             Explained("Cut it again"),
         ),
         (&by_hand, Accepted),
     ];
-    attempt_in_docker("28", &attempts).await;
+    attempt_in_docker("28", 1, &attempts).await;
+}
+
+#[lab_test(extended, multi_thread, lesson = "28")]
+async fn a_duplicate_key_is_repaired() {
+    const UNTIL_RUNNING: &str = "a$ until psql -Atc 'SELECT id FROM items' | grep -x 42; do sleep 0.2; done";
+    let delete_on_b = [
+        "b$ psql -c 'DELETE FROM items WHERE id = 35'",
+        "b$ until psql -Atc 'SELECT id FROM items' | grep -x 40; do sleep 0.2; done",
+    ];
+    let insert_again = ["sql b INSERT INTO items VALUES (5, 'red'), (10, 'red')"];
+    let attempts: [Attempt; 3] = [
+        (&delete_on_b, Explained("a's subscription")),
+        (
+            &["sql a DELETE FROM items WHERE id IN (5, 10, 35)", UNTIL_RUNNING],
+            Explained("lacks rows"),
+        ),
+        (&insert_again, Accepted),
+    ];
+    attempt_in_docker("28", 2, &attempts).await;
+}
+
+#[lab_test(extended, multi_thread, lesson = "28")]
+async fn a_duplicate_key_is_not_repaired_by_dropping_the_key() {
+    const DROP_KEY: &str = "ALTER TABLE items DROP CONSTRAINT items_pkey";
+    let lines = [format!("sql a {DROP_KEY}"), format!("sql b {DROP_KEY}")];
+    attempt_in_docker("28", 2, &[(&[&lines[0], &lines[1]], Explained("primary key"))]).await;
 }
 
 #[lab_test(extended, multi_thread, lesson = "31")]
@@ -84,7 +139,7 @@ async fn a_region_keeps_its_writes() {
         (&any_receiver, Explained("us1 itself")),
         (&[set!("us", "synchronous_standby_names = 'us1'")], Accepted),
     ];
-    attempt_in_docker("31", &attempts).await;
+    attempt_in_docker("31", 1, &attempts).await;
 }
 
 on_backends! { shape_of("02"); a_refused_pg_hba_conf_keeps_the_step_open; }

@@ -144,7 +144,7 @@ impl<'a> Model<'a> {
     pub fn linked_nodes(self) -> Vec<&'a NodeName> {
         let mut nodes: Vec<&NodeName> = self.group.node_names().collect();
         nodes.extend(self.group.patroni.as_ref().map(|patroni| &patroni.etcd_name));
-        for status in &self.shared.subscription_status {
+        for status in self.shared.drawn_subscriptions() {
             for (one, other) in [
                 (&status.publisher, &status.subscriber),
                 (&status.subscriber, &status.publisher),

@@ -121,12 +121,18 @@ impl Script {
         (!self.steps[task].reveals_causes && !has_asked).then_some(goal)
     }
 
-    /// The first step that prepares this task: the one after the goal before it.
+    /// The first step that prepares this task: the one after the goal before it. What the learner has done in a turn
+    /// since is no secret, so then it is the lab's next command.
     fn first_setup_step(&self, task_step: usize) -> usize {
-        self.steps[..task_step]
-            .iter()
-            .rposition(is_goal)
-            .map_or(0, |before| before + 1)
+        let earlier = &self.steps[..task_step];
+        match earlier.iter().rposition(|step| is_goal(step) || step.by_learner) {
+            Some(turn) if earlier[turn].by_learner => {
+                let has_commands = |at: &usize| !earlier[*at].commands().is_empty();
+                (turn + 1..task_step).find(has_commands).unwrap_or(task_step)
+            }
+            Some(goal) => goal + 1,
+            None => 0,
+        }
     }
 
     /// The goal of the task that this step sets or solves.

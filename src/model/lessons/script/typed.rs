@@ -25,6 +25,12 @@ impl Script {
         if is_recognised { command.by_hand(model) } else { None }
     }
 
+    /// Whether the turn is a DBA's work, so that the screen asks for its real commands, and not for the lab's key.
+    pub fn asks_for_real_commands(&self, model: Model) -> bool {
+        let is_fault = self.expected_command().is_some_and(Command::is_server_fault);
+        !is_fault && self.turn_by_hand(model).is_some()
+    }
+
     /// What to type in a shell for the learner's turn; empty if it is not their turn, or if it can't be done there.
     pub fn lines_to_type(&self, model: Model) -> Vec<ShellLine> {
         if !self.is_learners_turn() {

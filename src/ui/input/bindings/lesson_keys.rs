@@ -35,6 +35,7 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     }
 
     if let Some(wanted) = script.expected_command()
+        && !script.asks_for_real_commands(model)
         && let Some(row) = binding_for_command(wanted, model, view)
     {
         let words = wanted.to_string();

@@ -86,17 +86,18 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
     lines
 }
 
-/// Text after a badge; what is between backticks is a key, or to be typed.
+/// Text after a badge.
 pub(super) fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let mut spans = vec![badge];
-    for (n, part) in text.split('`').enumerate() {
-        let is_in_backticks = n % 2 == 1;
-        spans.push(Span::styled(
-            part,
-            if is_in_backticks { theme.key } else { Style::new() },
-        ));
-    }
+    spans.extend(with_keys(text, Style::new(), theme));
     prose::wrap_spans(&spans, width, 1)
+}
+
+/// What is between backticks is a key, or to be typed.
+pub(super) fn with_keys(text: &str, style: Style, theme: &Theme) -> impl Iterator<Item = Span<'static>> {
+    let styles = [style, theme.key].into_iter().cycle();
+    let parts = text.split('`').zip(styles);
+    parts.map(|(part, style)| Span::styled(part.to_owned(), style))
 }
 
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {

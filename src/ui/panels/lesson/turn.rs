@@ -1,4 +1,4 @@
-//! "Your turn": what to press or to type, and the same with real commands.
+//! "Your turn": PostgreSQL's own commands for a DBA's work, and the lab's keys for faults and for the clients.
 
 use ratatui::text::{Line, Span};
 use replab_model::cluster::command::{Command, ShellLine};
@@ -14,7 +14,7 @@ use crate::view::View;
 use crate::widgets;
 
 /// Outside the shell, real commands that take more lines than this are only announced.
-const BY_HAND_LINES_MAX: usize = 2;
+const COMMAND_LINES_MAX: usize = 3;
 
 /// Empty unless it is the learner's turn.
 pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
@@ -50,13 +50,11 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return Vec::new();
     };
 
+    // The `:` prompt and the SQL console don't take a shell's commands.
+    let asks_for_shell = script.asks_for_real_commands(model) && !view.is_typing() && turn.refusal(wanted).is_none();
     match script.turn_by_hand(model) {
-        Some(by_hand) if view.focused_shell().is_some() => {
-            let commands: Vec<Command> = by_hand.lines.into_iter().map(Command::from).collect();
-            turn.typed_commands(&commands)
-        }
-        Some(by_hand) => [turn.lab_command(wanted), turn.by_hand(&by_hand.lines)].concat(),
-        None => turn.lab_command(wanted),
+        Some(by_hand) if view.focused_shell().is_some() || asks_for_shell => turn.real_commands(by_hand.lines),
+        _ => turn.lab_command(wanted),
     }
 }
 
@@ -74,11 +72,6 @@ impl Turn<'_> {
         badged_lines(badge, &format!(" {text}"), self.width, theme)
     }
 
-    fn labelled(&self, label: &'static str, text: &str) -> Vec<Line<'static>> {
-        let theme = &self.view.theme;
-        badged_lines(Span::styled(label, theme.strong), text, self.width, theme)
-    }
-
     /// A further sentence on what Space does, unless that would be typed.
     fn alternative(&self) -> String {
         match &self.script.interfering_command {
@@ -89,7 +82,7 @@ impl Turn<'_> {
     }
 
     fn lab_command(&self, wanted: &Command) -> Vec<Line<'static>> {
-        let mut how = instructions_for(wanted, self.model, self.view);
+        let how = instructions_for(wanted, self.model, self.view);
         if let Some(shell) = self.view.focused_shell() {
             // A step that tests its effect accepts psql, too.
             if let Some(sql) = wanted.sql()
@@ -123,31 +116,28 @@ impl Turn<'_> {
             return self.instruction(&format!("type `{wanted}` (`Tab` fills it in)"));
         }
 
-        if self.script.interfering_command.is_some()
-            && !wanted.targets_other_group(self.model)
-            && let Err(why_not) = check_admission(self.model, wanted)
-        {
-            how = why_not;
-        }
-
+        let how = self.refusal(wanted).unwrap_or(how);
         self.instruction(&format!("{how}{}", self.alternative()))
     }
 
-    fn by_hand(&self, commands: &[ShellLine]) -> Vec<Line<'static>> {
-        const LABEL: &str = " By hand ";
-        let theme = &self.view.theme;
-        if let [command] = commands {
-            let lines = command_lines::render(Span::styled(LABEL, theme.strong), command, self.width, theme);
-            if lines.len() <= BY_HAND_LINES_MAX {
-                return lines;
-            }
+    /// Why the command isn't possible after what the learner has done instead.
+    fn refusal(&self, wanted: &Command) -> Option<String> {
+        if self.script.interfering_command.is_none() || wanted.targets_other_group(self.model) {
+            return None;
         }
+        check_admission(self.model, wanted).err()
+    }
 
-        let count = match commands.len() {
-            1 => "command".to_owned(),
-            count => format!("{count} commands"),
-        };
-        self.labelled(LABEL, &format!("`$` opens a shell, and shows the {count}"))
+    fn real_commands(&self, commands: Vec<ShellLine>) -> Vec<Line<'static>> {
+        let commands: Vec<Command> = commands.into_iter().map(Command::from).collect();
+        let lines = self.typed_commands(&commands);
+        if self.view.focused_shell().is_some() || lines.len() <= 1 + COMMAND_LINES_MAX {
+            return lines;
+        }
+        self.instruction(&format!(
+            "press `$` for a shell, which shows what to type{}",
+            self.alternative()
+        ))
     }
 
     /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.

@@ -14,8 +14,6 @@ use crate::theme::{ColourMode, Theme};
 use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
 
-/// On a narrower screen, the rule needs that key's room.
-const MIN_WIDTH_FOR_GROUP_KEY: u16 = 90;
 /// From this width on, a sandbox's line also has the version and the runtime.
 const MIN_WIDTH_FOR_VERSION: u16 = 130;
 /// A running command gets at most this many columns, and is left out if fewer than the minimum are free.
@@ -36,21 +34,11 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     }
     let available = usize::from(area.width).saturating_sub(right.width() + 1);
 
-    let key = if has_keys && area.width >= MIN_WIDTH_FOR_GROUP_KEY {
-        " (g: next)"
-    } else {
-        ""
-    };
-    // A sandbox shows the whole lab, so only its rule names a group.
-    let group = match &model.group_name {
-        Some(name) if model.shared.script.is_some() => format!(" · group {name}{key}"),
+    let lesson = match view.lesson_number {
+        Some(number) if model.shared.script.is_some() => format!(" · lesson {number:02}"),
         _ => String::new(),
     };
-    let place = match view.place_in_stage {
-        Some((number, count)) if model.shared.script.is_some() => format!(" · lesson {number} of {count}"),
-        _ => String::new(),
-    };
-    let mut left = line![span!(theme.strong; " replab{place}{group}")];
+    let mut left = line![span!(theme.strong; " replab{lesson}")];
 
     let (rule, stale_note, style) = if view.hides_panels(model) {
         (String::new(), "", theme.dim)
@@ -197,8 +185,8 @@ fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style)
     let is_fresh = model.write_target_node().is_some_and(Node::is_responding) && model.shared.engine_down.is_none();
     let stale_note = if is_fresh { "" } else { " (last known)" };
     let server = match model.group_name {
-        Some(_) if model.shared.script.is_none() => model.write_target_name(),
-        _ => rule_text::serving_primary_if_ambiguous(model),
+        Some(_) => model.write_target_name(),
+        None => rule_text::serving_primary_if_ambiguous(model),
     };
     let prefix = server.map_or(String::new(), |server| format!("{server}: "));
 
