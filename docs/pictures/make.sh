@@ -14,11 +14,11 @@ rm -f ./*.svg
 (cd ../.. && cargo test --test postgres -- --ignored pictures_of_the_main_screens)
 
 # One commit under FIRST 1 and under ANY 1.
-"$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 9.7s -o trace.svg
+"$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 7.8s -o trace.svg
 
-# The timeline of the failover that loses writes.
+# The history of the failover that loses writes.
 set --
-for moment in 77 49 53 62 72 77; do set -- "$@" --svg "${moment}s"; done
+for moment in 77 50 60 68 72 77; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
 
 # Patroni's failover, and its split brain.
@@ -27,7 +27,7 @@ for moment in 77 49 53 62 72 77; do set -- "$@" --svg "${moment}s"; done
 
 # The illustrations of replication.md.
 picture() { "$replab" export "$1" --quiet --size 80x24 --svg "$2" -o "$3"; }
-picture ../../assets/recordings/01-*.replab 13s standbys.svg
+picture ../../assets/recordings/01-*.replab 15s standbys.svg
 picture ../../assets/recordings/07-*.replab 17s blocked.svg
-picture ../../assets/recordings/28-*.replab 45s conflict.svg
-picture ../../assets/recordings/31-*.replab 9s regions.svg
+picture ../../assets/recordings/28-*.replab 50s conflict.svg
+picture ../../assets/recordings/31-*.replab 10s regions.svg

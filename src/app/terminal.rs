@@ -32,7 +32,7 @@ use crate::app::cmd::homework::describe_attempt_rule;
 use crate::app::headless::RunMode;
 use crate::app::lesson_file::{FileFollower, Saved};
 use crate::app::playhead::Playhead;
-use crate::app::progress::{ProgressTracker, bookmark_to_resume, saved_progress_of};
+use crate::app::progress::{ProgressTracker, bookmark_to_resume};
 use crate::app::recorder::Recorder;
 use crate::app::sandboxes;
 use crate::app::session::{LabSession, Projector};
@@ -147,15 +147,11 @@ pub(super) async fn show_lab_until_quit(
     let mut clock = idle_mode.interval(TICK);
     let mut drawn_at = Instant::now();
     let mut next_frame_at = drawn_at;
-    let mut progress = ProgressTracker::default();
+    let mut progress = ProgressTracker::new(&live.session.lab.shared, &course);
     let next_in_course = match live.session.lab.shared.lesson() {
         Some(script) => NextLesson::in_course(&course, script, mode.on_core_path),
         None => NextLesson::default(),
     };
-    let is_from_stage = live.session.lab.shared.lesson().is_some_and(|script| {
-        let saved = saved_progress_of(script, &course);
-        saved.stage_of_arrival(script, &course).is_some()
-    });
     // A class follows its own plan.
     let mut bookmark_to_offer = match live.session.lab.shared.lesson() {
         Some(script) if mode.class.is_none() => bookmark_to_resume(script, &course),
@@ -197,9 +193,7 @@ pub(super) async fn show_lab_until_quit(
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
         if Instant::now() >= next_frame_at {
-            // A stage's drill leads on to the next stage, and not to causes that are still to be taught.
-            let repeats_drill = progress.has_another_cause && !is_from_stage;
-            live.update_next_lesson(&course, repeats_drill, &next_in_course);
+            live.update_next_lesson(&course, &progress, &next_in_course);
             live.draw()?;
             drawn_at = Instant::now();
             next_frame_at = drawn_at + live.time_until_next_frame();
@@ -262,13 +256,13 @@ impl LiveScreen<'_> {
         questions.any(|window| matches!(window.question, Confirmation::Resume(_)))
     }
 
-    fn update_next_lesson(&mut self, course: &Course, repeats_drill: bool, next_in_course: &NextLesson) {
+    fn update_next_lesson(&mut self, course: &Course, progress: &ProgressTracker, next_in_course: &NextLesson) {
         let Some(script) = self.session.lab.shared.lesson() else {
             return;
         };
         self.screen.view.next_lesson = match self.session.classroom.planned_lesson_after(script, course) {
             Some(planned) => planned,
-            None if repeats_drill => NextLesson::AnotherCause,
+            None if progress.has_another_cause => NextLesson::AnotherCause,
             None => next_in_course.clone(),
         };
     }

@@ -69,6 +69,8 @@ pub struct MenuEntry {
     pub result: Option<String>,
     /// Whether the learner has an attempt to resume.
     pub is_started: bool,
+    /// Whether the learner has watched its recording because the lesson couldn't start.
+    pub is_watched: bool,
     pub is_core: bool,
     pub is_drill: bool,
     /// What a lesson needs and this machine can't get, in a word: "PG 17+", "HAProxy".
@@ -90,6 +92,7 @@ impl MenuEntry {
             points: None,
             result: None,
             is_started: false,
+            is_watched: false,
             is_core: false,
             is_drill: false,
             missing: None,
@@ -106,11 +109,12 @@ impl MenuEntry {
     }
 }
 
-/// The lesson that the learner has worked on most recently, as an index into [`StartMenu::lessons`].
+/// What became of the lesson that the learner has worked on most recently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Latest {
+    /// An index into [`StartMenu::lessons`].
     Left(usize),
-    Finished(usize),
+    Finished,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -181,12 +185,12 @@ impl StartMenu {
 
         let unfinished = match self.latest {
             Some(Latest::Left(at)) => self.lessons.get(at),
-            Some(Latest::Finished(_)) => None,
+            Some(Latest::Finished) => None,
             // The progress files of earlier releases have only bookmarks.
             None => self.lessons.iter().find(|lesson| lesson.is_started),
         };
         let in_order = path.into_iter().map(|at| &self.lessons[at]).chain(&self.lessons);
-        let unplayed = in_order.filter(|lesson| !lesson.is_played());
+        let unplayed = in_order.filter(|lesson| !lesson.is_played() && !lesson.is_watched);
         unfinished
             .into_iter()
             .chain(unplayed)

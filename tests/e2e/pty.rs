@@ -249,7 +249,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.resize(1, 1);
     terminal.resize(80, 24);
     terminal.until_text(phrases::LIVE);
-    terminal.until_text("[Timeline]");
+    terminal.until_text("[History]");
     terminal.resize(160, 45);
     terminal.until_text("╭ Journal");
     terminal.keys("?");
@@ -265,7 +265,7 @@ fn sizes_windows_and_wrong_keys() {
     });
     terminal.until_text("make this standby");
     terminal.keys("\x1b");
-    terminal.until_text("[Timeline]");
+    terminal.until_text("[History]");
     terminal.keys("~");
     terminal.until_text("that key does nothing here");
     terminal.keys(":");

@@ -33,6 +33,15 @@ fn stable_picture(terminal: &Terminal) -> Buffer {
     }
 }
 
+/// Waits until the lab's clock has reached `second`. After a slow start, it may never show that very second.
+fn until_second(terminal: &Terminal, second: u32) {
+    let wanted = format!("{:02}:{:02}", second / 60, second % 60);
+    terminal.until(&wanted, |screen| {
+        let clock = screen.split_once("live ")?.1.get(..wanted.len())?;
+        (clock >= wanted.as_str()).then_some(())
+    });
+}
+
 fn theme() -> Theme {
     Theme::new(ColourMode::Full, Shade::Dark)
 }
@@ -72,8 +81,8 @@ fn save_animation(mut lab: Terminal) {
         ("v", "counts the lost writes", 2),
     ];
     let mut seconds = (FIRST_FRAME_S..).step_by(FRAME_S as usize);
-    let mut await_next_second = |lab: &mut Terminal| lab.until_text(&format!("live 00:{}", seconds.next().unwrap()));
-    await_next_second(&mut lab);
+    let mut await_next_second = |lab: &Terminal| until_second(lab, seconds.next().unwrap());
+    await_next_second(&lab);
 
     let mut frames = Vec::new();
     for (keys, meaning, pictures) in story {
@@ -82,7 +91,7 @@ fn save_animation(mut lab: Terminal) {
             None => lab.keys(keys),
         }
         for _ in 0..pictures {
-            await_next_second(&mut lab);
+            await_next_second(&lab);
             frames.push(with_caption(stable_picture(&lab), keys, meaning));
         }
     }
@@ -111,21 +120,21 @@ fn pictures_of_the_main_screens() {
     save_animation(start(&["up"]));
 
     let mut lab = start(&["up"]);
-    lab.until_text("live 00:08");
+    until_second(&lab, 8);
     lab.command("sync first 1 (s1, s2)");
-    lab.until_text("live 00:14");
+    until_second(&lab, 14);
     lab.command("freeze s1");
     lab.until_text("BLOCKED for 5 s");
     save(&lab, "screen-lab");
     lab.command("thaw s1");
     lab.command("sync off");
-    lab.until_text("live 00:24");
+    until_second(&lab, 24);
     lab.command("cut p | s1 s2");
-    lab.until_text("live 00:29");
+    until_second(&lab, 29);
     lab.command("kill p");
-    lab.until_text("live 00:32");
+    until_second(&lab, 32);
     lab.command("failover");
-    lab.until_text("live 00:37");
+    until_second(&lab, 37);
     lab.command("verify");
     lab.until_text("p may still have them");
     save(&lab, "screen-failover");
@@ -145,16 +154,16 @@ fn pictures_of_the_main_screens() {
     drop(lesson);
 
     let mut mesh = start(&["up", "--masters", "3"]);
-    mesh.until_text("live 00:12");
+    until_second(&mesh, 12);
     mesh.command("conflict update-update a b");
     mesh.until_text("stays different");
-    mesh.until_text("live 00:20");
+    until_second(&mesh, 20);
     save(&mesh, "screen-primaries");
     drop(mesh);
 
     let mut replicas = start(&["up", "--readers", "2"]);
-    replicas.until_text("live 00:10");
+    until_second(&replicas, 10);
     replicas.command("set recovery_min_apply_delay 500ms on s1");
-    replicas.until_text("live 00:20");
+    until_second(&replicas, 20);
     save(&replicas, "screen-readers");
 }

@@ -191,6 +191,37 @@ fn the_first_stage_shows_its_evidence_to_a_learner_in_a_shell() {
 }
 
 #[test]
+fn the_conflict_that_postgresql_logs_is_shown_with_its_setting() {
+    let lab = stop_at(&read_along("28-conflicts"), |step| {
+        step.headline() == "Replication carries on"
+    });
+    let screen = picture(&lab, &view(), SMALL);
+    for part in ["conflict=update_origin_differs", "track_commit_timestamp"] {
+        assert!(screen.contains(part), "{screen}");
+    }
+}
+
+#[test]
+fn nothing_names_the_standby_that_the_learner_must_find() {
+    let lab = stop_at(&read_along("51-lose-nothing-while-p-dies"), |step| {
+        step.headline() == "p is dead"
+    });
+    for size in SIZES {
+        let screen = picture(&lab, &view(), size);
+        assert!(!screen.contains("s1") && !screen.contains("s2"), "{screen}");
+    }
+}
+
+#[test]
+fn feedback_has_no_raw_backticks() {
+    let mut lab = stop_at(&read_along("08-sync-blocks"), |step| step.kind_name() == "task");
+    let script = lab.shared.script.as_mut().unwrap();
+    script.goal.feedback = Some("Press `B` now".to_owned());
+    let screen = picture(&lab, &view(), SMALL);
+    assert!(screen.contains("Press B now"), "{screen}");
+}
+
+#[test]
 fn a_highlighted_verdict_is_a_table_of_the_servers() {
     let lab = stop_at(&read_along("07-async-failover-loses"), |step| {
         step.headline() == "Acknowledged writes are lost"
@@ -242,7 +273,7 @@ fn the_output_of_a_printed_command_is_shown_where_it_is_discussed() {
 
     for (lab, output) in [
         (
-            stop_at(&by_hand, |step| step.chapter.as_deref() == Some("Wrong host")),
+            stop_at(&by_hand, |step| step.chapter.as_deref() == Some("The first error")),
             "127.0.0.1",
         ),
         (stop_at(&on_call, |step| step.kind_name() == "ask"), "| SyncRep"),

@@ -19,6 +19,7 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
+use replab_ui::panels::shell::ShellScreen;
 
 use crate::screens::{picture, press, view};
 use crate::support::journal::{HasJournal as _, accepted, finding, refusal_of, result_of};
@@ -807,6 +808,23 @@ fn a_key_leads_to_the_rows_that_groups_share() {
             picture(&lab.model, &view, (width, height))
         );
     }
+}
+
+#[test]
+fn the_key_for_the_next_shell_reaches_every_primary() {
+    let mut lab = masters(3, 0).model;
+    lab.shared.script = Some(Script::default());
+    let mut view = view();
+    let mut node = name("a");
+    let mut visited = Vec::new();
+    for _ in 0..3 {
+        view.shell.screens.push(ShellScreen::new(node.clone()));
+        view.enter_shell(node);
+        let screen = picture(&lab, &view, (120, 30));
+        node = name(&screen.split_once("F2 shell on ").unwrap().1[..1]);
+        visited.push(node.to_string());
+    }
+    assert_eq!(visited, ["b", "c", "a"]);
 }
 
 /// The keys for rule and writer are for the group shown.

@@ -99,6 +99,27 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
         .then_some(passed)
 }
 
+/// Makes the lesson wait for keys. A recorded lab may be waiting at a text for its panels, which a reader's doesn't.
+fn become_reader(lab: &mut Lab, now: Stamp) {
+    let script = lab.shared.script.as_mut().unwrap();
+    script.interactive = true;
+    if !matches!(script.progress, StepProgress::Refreshing { .. }) {
+        return;
+    }
+
+    let step = &script.steps[script.at];
+    let announces_turn =
+        step.kind_name() == "say" && script.steps.get(script.at + 1).is_some_and(|next| next.by_learner);
+    let needs_no_key = announces_turn || step.kind_name() == "task";
+    script.progress = match step.kind {
+        StepKind::Ask(_) => StepProgress::Asking(now),
+        _ => StepProgress::Reading(now),
+    };
+    if needs_no_key {
+        update(lab, now, Msg::Play(Playback::Next));
+    }
+}
+
 /// The lab at each text and turn of a lesson, as a learner sees it who reads along.
 pub fn read_along(name: &str) -> Vec<(usize, Lab)> {
     let recording_bytes = fs::read(format!("{}/tests/recordings/{name}.replab", crate::ROOT)).unwrap();
@@ -118,15 +139,7 @@ pub fn read_along(name: &str) -> Vec<(usize, Lab)> {
     for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
             let mut read = lab.clone();
-            let script = read.shared.script.as_mut().unwrap();
-            script.interactive = true;
-            // The recorded lab has only waited at this text for its panels.
-            if matches!(script.progress, StepProgress::Refreshing { .. }) {
-                script.progress = match script.steps[script.at].kind {
-                    StepKind::Ask(_) => StepProgress::Asking(now),
-                    _ => StepProgress::Reading(now),
-                };
-            }
+            become_reader(&mut read, now);
             update(&mut read, now, msg.clone());
 
             for text in texts {

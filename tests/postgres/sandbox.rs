@@ -140,11 +140,11 @@ async fn standby_is_removed_while_its_upstream_is_down(harness: Harness) {
 }
 
 async fn restart_does_not_undo_fencing(harness: Harness) {
-    assert_restart_is_cancelled_by(harness, "failover").await;
+    Box::pin(assert_restart_is_cancelled_by(harness, "failover")).await;
 }
 
 async fn restart_does_not_undo_a_kill(harness: Harness) {
-    assert_restart_is_cancelled_by(harness, "kill p").await;
+    Box::pin(assert_restart_is_cancelled_by(harness, "kill p")).await;
 }
 
 async fn assert_restart_is_cancelled_by(harness: Harness, command: &str) {
@@ -246,11 +246,11 @@ async fn paused_standby_that_cannot_reconnect_is_explained(harness: Harness) {
 }
 
 async fn start_that_waits_behind_a_cut_link_is_repaired(harness: Harness) {
-    start_without_wal(harness, "cut p s1").await;
+    Box::pin(start_without_wal(harness, "cut p s1")).await;
 }
 
 async fn start_that_waits_behind_a_refusing_link_is_repaired(harness: Harness) {
-    start_without_wal(harness, "refuse p s1").await;
+    Box::pin(start_without_wal(harness, "refuse p s1")).await;
 }
 
 /// Like a rewound server, this copy accepts no connections until it has received some WAL.

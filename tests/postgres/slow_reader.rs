@@ -20,12 +20,10 @@ fn expected_key(script: &Script) -> Option<Playback> {
     }
 }
 
-/// Returns the screens, each after its minute.
-async fn read_slowly(lesson: &str) -> Vec<String> {
+/// Returns the screens, each after its minute. None if the test is skipped.
+async fn read_slowly(lesson: &str) -> Option<Vec<String>> {
     let (topology, writer) = shape_of(lesson);
-    let Some(mut harness) = Harness::in_docker(18, topology, writer).await else {
-        return Vec::new();
-    };
+    let mut harness = Harness::in_docker(18, topology, writer).await?;
     harness.listen();
     harness.session.lab.shared.script = Some(Script {
         interactive: true,
@@ -73,12 +71,14 @@ async fn read_slowly(lesson: &str) -> Vec<String> {
     );
     assert_eq!(screens.len(), played.page_number_and_total().1);
     harness.close().await;
-    screens
+    Some(screens)
 }
 
 #[lab_test(nightly, multi_thread, lesson = "06")]
 async fn lesson_06() {
-    let screens = read_slowly("06").await;
+    let Some(screens) = read_slowly("06").await else {
+        return;
+    };
     let graph = screens
         .iter()
         .find(|screen| screen.contains("The lag is gone"))

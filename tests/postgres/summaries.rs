@@ -39,7 +39,7 @@ async fn a_standby_may_lack_rows_or_refuse_reads(mut harness: Harness) {
     harness.psql("p", "CREATE UNLOGGED TABLE cache AS SELECT 1").await;
     harness.until_psql("s1", "SELECT to_regclass('cache')", "cache").await;
     assert!(harness.try_psql("s1", "TABLE cache").await.is_err());
-    assert_summary_names("01", "unlogged");
+    assert_summary_names("01", "ordinary tables");
 
     shell(
         &mut harness,
@@ -48,7 +48,7 @@ async fn a_standby_may_lack_rows_or_refuse_reads(mut harness: Harness) {
     )
     .await;
     assert!(harness.try_psql("s1", "SELECT 1").await.is_err());
-    assert_summary_names("01", "hot_standby");
+    assert_summary_names("01", "normally answer reads");
     harness.close().await;
 }
 
@@ -124,7 +124,7 @@ async fn a_commit_may_return_without_its_standby(mut harness: Harness) {
     );
     let output = shell(&mut harness, "p", &script).await;
     assert!(output.contains("WARNING") && output.contains("INSERT 0 1"), "{output}");
-    assert_summary_names("07", "warning");
+    assert_summary_names("07", "cancels");
     harness.close().await;
 }
 

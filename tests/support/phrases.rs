@@ -205,6 +205,9 @@ phrases! {
         OPENS_NEW_LAB = "opens a new lab";
         FILE_ERROR = "Not reloaded";
     }
+    "src/ui/saved_progress.rs" {
+        STILL_TO_PLAY = "Still to play in this stage: {}.";
+    }
     "src/ui/panels/lesson/text.rs" {
         RIGHT_ANSWER = "✔ Right:";
     }

@@ -25,7 +25,7 @@ impl CourseProgress {
 
     /// The stage from which the learner arrives at this lesson: they have just worked on another of its lessons, or have
     /// finished some of them but not this one.
-    pub(crate) fn stage_of_arrival<'a>(&self, script: &Script, course: &'a Course) -> Option<&'a Stage> {
+    pub(super) fn stage_of_arrival<'a>(&self, script: &Script, course: &'a Course) -> Option<&'a Stage> {
         let stage = course.stage_of(&script.name)?;
         let lesson = course.lesson_of(&script.name)?;
         let is_new = self.of(lesson).is_none();

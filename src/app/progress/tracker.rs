@@ -11,7 +11,7 @@ use replab_ui::saved_progress::{SavedProgress, StageStatus};
 
 use super::{
     LatestLesson, can_be_resumed, change_progress, counts_as_completed, key_of, progress_dir_of, record_completion,
-    record_latest_lesson, saved_progress_and_warning,
+    record_latest_lesson, saved_progress_and_warning, saved_progress_of,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -56,13 +56,26 @@ pub(crate) struct ProgressTracker {
     latest: Option<LatestLesson>,
     /// What the screen tells the learner.
     pub status: SavedProgress,
-    /// Whether the drill that has ended has a cause that the learner hasn't met.
+    /// Whether the learner has come from the other lessons of this one's stage.
+    is_from_stage: bool,
+    /// Whether the drill that has ended should be played again, with a cause that the learner hasn't met.
     pub has_another_cause: bool,
     /// None until the lesson has ended.
     pub stage_status: Option<StageStatus>,
 }
 
 impl ProgressTracker {
+    pub(crate) fn new(lab: &Shared, course: &Course) -> Self {
+        let is_from_stage = |script: &Script| {
+            let saved = saved_progress_of(script, course);
+            saved.stage_of_arrival(script, course).is_some()
+        };
+        Self {
+            is_from_stage: lab.lesson().is_some_and(is_from_stage),
+            ..Self::default()
+        }
+    }
+
     /// If the position has changed, calls `before_saving` and saves it. Returns a warning for the user, if there is one.
     pub(crate) fn record_position(
         &mut self,
@@ -129,8 +142,9 @@ impl ProgressTracker {
             {
                 let met = progress.variants_met.entry(key_of(script).to_owned()).or_default();
                 met.insert(drill.variant().to_owned());
-                self.has_another_cause =
-                    course.seed_of(&script.name).is_none() && !progress.seeds_of_new_variants(script).is_empty();
+                // A stage's drill leads on to the next stage, and not to causes that are still to be taught.
+                let may_repeat = course.seed_of(&script.name).is_none() && !self.is_from_stage;
+                self.has_another_cause = may_repeat && !progress.seeds_of_new_variants(script).is_empty();
             }
         })?;
 

@@ -37,6 +37,7 @@ impl CourseStatus<'_> {
             minutes: file.minutes,
             result: self.progress.of(lesson).map(LessonCompletion::summary),
             is_started: !self.progress.bookmarks_of(script, self.course).is_empty(),
+            is_watched: self.progress.watched.contains(&lesson.name),
             is_core: lesson.is_core,
             is_drill: script.drill.is_some(),
             ..MenuEntry::new(
@@ -71,7 +72,7 @@ impl CourseStatus<'_> {
             .iter()
             .position(|lesson| lesson.name == latest.name)?;
         Some(if latest.is_over {
-            Latest::Finished(index)
+            Latest::Finished
         } else {
             Latest::Left(index)
         })

@@ -7,7 +7,7 @@ use replab_scenario::course::{BUILT_IN, Course};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 
 use crate::app::cmd::list::{recorded_lessons, title_of};
-use crate::app::progress::{self, LatestLesson};
+use crate::app::progress;
 use crate::app::{paths, recorder};
 
 pub(super) fn demo() -> MenuEntry {
@@ -76,11 +76,7 @@ impl Substitute {
 
     /// Lets the course continue with the next lesson. This one gets no tick.
     pub(super) fn move_past_lesson(self, course: &Course) {
-        let latest = LatestLesson {
-            name: self.lesson,
-            is_over: true,
-        };
-        if let Err(error) = progress::record_latest_lesson(course, latest) {
+        if let Err(error) = progress::record_watching(course, self.lesson) {
             tracing::warn!(%error, "the start screen will offer the same lesson again");
         }
     }

@@ -8,6 +8,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::widgets::{Borders, Widget};
+use replab_model::lessons::script::Script;
 use replab_model::{Lab, Model};
 
 use crate::panels::shell::{self, ExpectedKey};
@@ -81,6 +82,12 @@ impl View {
         let is_too_small = self.size.0 < MIN_SIZE.0 || self.size.1 < MIN_SIZE.1;
         self.is_console_displaced = self.focus == Panel::Console
             && (is_too_small || layout::layout_at_last_size(lab, self).pane(Panel::Console).is_none());
+        // After a turn with the lab's keys, the console must not take the keys back unasked.
+        let model = lab.group_at(self.group);
+        let needs_lab_keys = |script: &Script| script.is_learners_turn() && script.shells_of_step(model).is_empty();
+        if self.is_console_displaced && lab.shared.lesson().is_some_and(needs_lab_keys) {
+            self.leave_console();
+        }
         if self.shown_shell().is_none() || self.focused_shell().is_some() {
             self.shell.first_unseen_entry = lab.shared.journal.total_entries_written();
         }

@@ -47,6 +47,9 @@ const REFUSAL_LINES_MAX: usize = 4;
 /// The lines of a finished lesson's result.
 const RESULT_LINES: usize = 2;
 
+/// The sign of a part of the goal that isn't reached.
+const STILL_TO_DO: &str = "○\u{a0}";
+
 const END_OF_CORE_PATH: &str = "That was the last lesson of the core path. Next, try the on-call drills.";
 
 /// The panel's parts, shared by drawing and paging.
@@ -347,7 +350,8 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
             step
         ]
     } else if script.follows_solved_task() {
-        line![span!(theme.good.bold(); "✔ task solved"), " ─ ", step]
+        let which = if script.has_open_task() { "last task" } else { "task" };
+        line![span!(theme.good.bold(); "✔ {which} solved"), " ─ ", step]
     } else {
         step.into()
     }
@@ -378,7 +382,7 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
             if is_met {
                 items.push(("✔\u{a0}", theme.good, text));
             } else {
-                items.push(("○\u{a0}", theme.warn, text));
+                items.push((STILL_TO_DO, theme.warn, text));
             }
         }
     }
@@ -424,7 +428,12 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 
         let text_style = if style == theme.bad { style.bold() } else { theme.strong };
         spans.push(Span::styled(sign, style));
-        spans.extend(next::with_keys(&text, text_style, theme));
+        // Feedback may name keys, but a metric has the user's own data.
+        if sign == STILL_TO_DO {
+            spans.extend(next::with_keys(&text, text_style, theme));
+        } else {
+            spans.push(Span::styled(text, text_style));
+        }
     }
 
     let mut lines = prose::wrap_spans(&spans, width, 0);

@@ -5,7 +5,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use replab_scenario::course::BUILT_IN;
+use serde_json::{Value, json};
 
 use super::{CLIENT, bare_env, bare_env_with, bare_environment, fetched, on_the_bare_machine, output_text};
 use crate::support::bare::bare;
@@ -372,9 +373,18 @@ fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
     let environment = bare_environment(&env);
     let ours = environment.iter().map(|(name, value)| (*name, value.as_str()));
     let more: Vec<(&str, &str)> = ours.chain([("FAKE", "broken"), ("DOCKER_HOST", "")]).collect();
+
+    let done =
+        json!({"done": "2027-01-01", "times": 1, "held": 1, "failed": 0, "right": 0, "questions": 0, "hints": 0});
+    let earlier = BUILT_IN.lessons_in(&BUILT_IN.stages[0]);
+    let earlier = earlier.take_while(|lesson| lesson.number != 28);
+    let lessons: Value = earlier.map(|lesson| (lesson.name.clone(), done.clone())).collect();
+    let progress = json!({"replab_progress": 1, "lessons": lessons});
+    fs::create_dir_all(&env.dirs().state).unwrap();
+    fs::write(env.dirs().state.join("progress.json"), progress.to_string()).unwrap();
+
     let mut terminal = Terminal::start_program(&env, &more, on_the_bare_machine(&env, &[]), (80, 24));
     for (text, keys) in [
-        (phrases::OPEN_SANDBOX, "28"),
         ("Multi-master conflicts", "\r"),
         ("▸ Watch lesson 28", "\r"),
         (phrases::REPLAY_PLAYING, "q"),

@@ -65,6 +65,8 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     match (key, typed) {
         // Once the node is chosen, the text no longer asks for it.
         _ if how.contains(phrases::WITH_ARROW_KEYS) => terminal.keys("\x1b[B"),
+        // The tests in `by_hand` type these commands.
+        (Some('$'), _) => terminal.keys(" "),
         (Some(key), None) => {
             terminal.keys(&key.to_string());
             terminal.until_text(phrases::SQL_KEYS);

@@ -7,8 +7,8 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
-const COURSE: &str =
-    "title = 'C'\nattempt = 'first'\nlecture = ['b', 'a']\npart = [{ title = 'P', lessons = ['a.toml', 'b.toml'] }]";
+const COURSE: &str = "title = 'C'\nattempt = 'first'\nlecture = ['b', 'a']
+    part = [{ title = 'P', lessons = ['a.toml', 'b.toml'] }]\nstage = [{ title = 'Start', lessons = ['a', 'b'] }]";
 const QUESTION: &str = "{ say = 'Hello' }, { ask = 'Which?', choices = ['x', 'y'], answer = 1, why = 'So.' }";
 const CHAPTERS: &str =
     "{ chapter = 'Start', say = 'Alpha' }, { chapter = 'Middle', say = 'Beta' }, { chapter = 'End', say = 'Gamma' }";
@@ -51,7 +51,7 @@ fn continue_opens_the_lesson_that_was_left() {
             ("Alpha", " "),
             ("Beta", "q"),
             ("\"Middle\"", "b"),
-            ("lesson 02", "\r"),
+            ("Resume lesson 02", "\r"),
             (phrases::RESUME_LESSON, "y"),
         ],
     );
@@ -76,11 +76,12 @@ fn a_skipped_chapter_is_named_and_earns_the_tick_once_it_is_played() {
             ("Gamma", "["),
             ("Beta", " "),
             ("Gamma", " "),
-            (phrases::FINISHED, "q"),
+            (&phrases::fill(phrases::STILL_TO_PLAY, &["01"]), "q"),
             (phrases::BACK_TO_START, "b"),
         ],
     );
     terminal.until_text(&phrases::fill(phrases::LESSONS_PLAYED, &["1", "2"]));
+    terminal.until_text("lesson 01");
 }
 
 #[lab_test(short)]

@@ -48,6 +48,10 @@ impl Lab {
 #[test]
 fn the_first_entry_with_a_sentence_is_shown() {
     let mut lab = Lab::live(TASK, true);
+    lab.wait_ms(1);
+    let before_answer = lab.script().goal.feedback.as_deref();
+    assert!(before_answer.is_some_and(|sentence| sentence != "s1 still runs"));
+
     assert_eq!(lab.feedback_after(Ok("the server says so")), "the server says so");
     assert!(picture(&lab.model, &view(), (80, 24)).contains("○ the server says so"));
     for silent in [Ok("NULL"), Ok(""), Err("no such table")] {

@@ -149,6 +149,16 @@ fn the_key_line_has_the_keys_of_the_step() {
 }
 
 #[test]
+fn a_shell_that_has_given_way_for_a_labs_key_does_not_take_the_keys_back() {
+    let mut view = View { size: SMALL, ..view() };
+    view.shell.screens.push(ShellScreen::new(name("s1")));
+    view.enter_shell(name("s1"));
+    view.sync_with_lesson(&at_turn("03", "from standbys"));
+    view.sync_with_lesson(&at_step("03", |step| step.kind_name() == "task"));
+    assert!(view.focused_shell().is_none());
+}
+
+#[test]
 fn an_idle_shell_gives_way_to_what_the_text_points_at() {
     let mut view = View { size: SMALL, ..view() };
     let mut shell = ShellScreen::new(name("s1"));

@@ -293,13 +293,14 @@ fn the_course_resumes_a_lesson_or_else_skips_none() {
     for (latest, next) in [
         (None, 8),
         (Some(Latest::Left(index(50))), 50),
-        (Some(Latest::Finished(index(2))), 6),
-        (Some(Latest::Finished(index(50))), 6),
-        (Some(Latest::Finished(index(59))), 6),
+        (Some(Latest::Finished), 6),
     ] {
         menu.latest = latest;
         assert_eq!(menu.next_lesson().unwrap().number, Some(next), "{latest:?}");
     }
+
+    menu.lessons[index(6)].is_watched = true;
+    assert_eq!(menu.next_lesson().unwrap().number, Some(8));
 
     for lesson in menu.lessons.iter_mut().filter(|lesson| lesson.is_core) {
         lesson.result = Some("done".into());

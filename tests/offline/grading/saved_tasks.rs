@@ -107,6 +107,12 @@ fn the_earlier_hand_in_confirms_a_task_that_was_carried_into_another_edition() {
 
 #[test]
 fn self_study_resumes_in_the_same_chapter_of_a_rewritten_lesson() {
+    let renamed = [
+        ("Wrong host", "The first error"),
+        ("Two clusters", "The second error"),
+        ("The rule again", "The result"),
+        ("The check", "On your own"),
+    ];
     for number in ["02", "20", "22", "23", "25", "35", "38", "64", "71"] {
         let today = replab_scenario::load(number).unwrap().script;
         let mut played = parse(&today.name, text_of("535975fd", number)).script;
@@ -115,7 +121,9 @@ fn self_study_resumes_in_the_same_chapter_of_a_rewritten_lesson() {
             played.at = at;
             let saved = SavedAttempt::new(played.bookmark("lab"), Some(&played));
             let step = today.step_of_bookmark(&saved.bookmark_for(&today).unwrap());
-            assert_eq!(today.steps[step].chapter, Some(chapter), "{number}");
+            let new_name = renamed.iter().find(|(old, _)| number == "02" && *old == chapter);
+            let expected = new_name.map_or(chapter.as_str(), |(_, new)| new);
+            assert_eq!(today.steps[step].chapter.as_deref(), Some(expected), "{number}");
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::{Group, Lab, Stamp};
 const POLL_INTERVAL_MS: u64 = 700;
 /// A sentence from a server is cut after so many characters.
 const SENTENCE_CHARS: usize = 200;
+const NO_ANSWER_YET: &str = "The lab is looking at the servers";
 
 /// Stores the answer to a goal's query, unless its step is over.
 pub(crate) fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, String>) -> Vec<Effect> {
@@ -174,6 +175,7 @@ impl LessonRunner<'_> {
             .feedback_readings
             .resize_with(step.feedback.len(), QueryReading::default);
         let mut sentence = None;
+        let mut lacks_answer = false;
 
         for (number, (entry, reading)) in step.feedback.iter().zip(&mut script.goal.feedback_readings).enumerate() {
             if sentence.is_some() || !applies[number] {
@@ -194,9 +196,15 @@ impl LessonRunner<'_> {
                     if let Some(effect) = reading.poll(query, run, &self.lab.groups[0]) {
                         self.effects.push(effect);
                     }
+                    lacks_answer |= reading.answer.is_none();
                     reading.sentence()
                 }
             };
+        }
+
+        // A later entry may only be true if the earlier ones have nothing to say.
+        if lacks_answer {
+            return script.goal.feedback.clone().or_else(|| Some(NO_ANSWER_YET.to_owned()));
         }
         sentence
     }

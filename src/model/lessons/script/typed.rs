@@ -1,5 +1,7 @@
 //! What the current step lets the learner type in a shell, and what the lab's own typing has printed.
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, ShellLine};
@@ -84,7 +86,7 @@ impl Script {
     }
 
     /// The commands in the text on the screen. A task has those of its last hint, or else of its solution if it must be
-    /// typed.
+    /// typed or has no cause to find.
     fn lines_in_text(&self) -> Vec<ShellLine> {
         let Some(at) = self.displayed_text_index() else {
             return Vec::new();
@@ -113,10 +115,13 @@ impl Script {
 
         // Where the learner has to find the fault, the node of the solution would give it away.
         let is_shell_only = self.current_step().is_some_and(|goal| goal.shell_only);
-        if hinted.is_empty() && is_shell_only && !step.hides_panels {
-            // The last command runs on the node that the task is about. Earlier ones may only prepare another node.
+        if hinted.is_empty() && (is_shell_only || step.reveals_causes) && !step.hides_panels {
+            // The task is about the node with the most commands, or else with the last one.
             let commands = solution.iter().flat_map(Step::commands);
-            return commands.filter_map(Command::shell_line).rev().collect();
+            let all: Vec<ShellLine> = commands.filter_map(Command::shell_line).rev().collect();
+            let mut lines = all.clone();
+            lines.sort_by_key(|line| Reverse(all.iter().filter(|other| other.node == line.node).count()));
+            return lines;
         }
         hinted
     }

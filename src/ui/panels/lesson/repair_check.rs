@@ -69,11 +69,11 @@ fn describe_wait(script: &Script) -> Option<String> {
             } else if test.failure.is_some() {
                 "No points are lost. Press F4 to test again"
             } else {
-                "The symptom is gone. Press F4 to test your repair"
+                "That works for now. Press F4 to test your solution"
             };
             Some(format!("{offer}; it may restart servers"))
         }
         None if script.is_testing_repair() => None,
-        None => Some("The symptom is gone, so the lab is about to test the repair".to_owned()),
+        None => Some("That works for now, so the lab is about to test it".to_owned()),
     }
 }

@@ -1,6 +1,8 @@
 //! How the shell pane and a lesson share the keys: which shell is the next, and which keys the lesson takes from an
 //! empty prompt.
 
+use std::collections::BTreeSet;
+
 use replab_model::lessons::script::{Script, StepProgress};
 use replab_model::{Model, NodeName};
 
@@ -103,7 +105,7 @@ impl View {
             self.leave_console();
         }
 
-        if is_new_text || script.jump.is_some() {
+        if is_new_text || script.jump.is_some() || model.shared.is_resetting() {
             let ended = self.shell.screens.iter().filter(|screen| screen.ended.is_some());
             for node in ended.map(|screen| screen.node.clone()).collect::<Vec<_>>() {
                 self.close_shell(&node);
@@ -170,11 +172,9 @@ impl View {
 pub(super) fn node_after(current: &NodeName, model: Model) -> Option<NodeName> {
     let mut nodes = model.shared.script.as_ref()?.shells_of_step(model);
     if nodes.iter().all(|node| node == current) {
-        nodes = model
-            .node_names()
-            .chain(model.shared.primaries.values())
-            .cloned()
-            .collect();
+        // The order must not depend on the group that is shown.
+        let all: BTreeSet<&NodeName> = model.node_names().chain(model.shared.primaries.values()).collect();
+        nodes = all.into_iter().cloned().collect();
     }
 
     // The search starts at the current node, and wraps around.
