@@ -12,6 +12,7 @@ use replab_model::commands::routing::{group_named_by, resolve_primary};
 use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_model::{Lab, LabStage, Model, Node};
 
+use crate::input::bindings::instructions::binding_for_command;
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::saved_progress::describe_resuming;
 use crate::text::prose;
@@ -302,6 +303,15 @@ fn has_verb_of_solution(model: Model, command: &Command) -> bool {
         .any(|own| own.spec().verb == command.spec().verb)
 }
 
+/// Whether the feedback on the screen names the command's key.
+fn is_suggested(model: Model, command: &Command, view: &View) -> bool {
+    let script = model.shared.script.as_ref();
+    let Some(feedback) = script.and_then(|script| script.goal.feedback.as_ref()) else {
+        return false;
+    };
+    binding_for_command(command, model, view).is_some_and(|row| feedback.contains(&format!("`{}`", row.keys[0])))
+}
+
 fn describe_unasked(model: Model, command: &Command) -> String {
     let script = model.shared.script.as_ref();
     let reason = match script.and_then(Script::expected_command) {
@@ -344,7 +354,9 @@ impl View {
     /// Submits the command of a key. A learner's command that changes something must fit the step, or be confirmed: the
     /// key may be a letter of a shell command that is being typed without a shell.
     pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        let fits_step = is_asked_for(model, &command) || has_verb_of_solution(model, &command);
+        let fits_step = is_asked_for(model, &command)
+            || has_verb_of_solution(model, &command)
+            || is_suggested(model, &command, self);
         let is_free = model.shared.script.as_ref().is_none_or(|script| script.has_presenter);
         if is_free || fits_step || command.facts().read_only {
             return self.submit(model, command);

@@ -124,6 +124,18 @@ fn a_key_needs_a_confirmation_unless_the_step_asks_for_it() {
 }
 
 #[test]
+fn a_key_that_the_feedback_suggests_needs_no_confirmation() {
+    let script = at_step("01", |step| step.kind_name() == "task").shared.script;
+    let mut lab = models::frozen();
+    lab.shared.script = script;
+    assert_eq!(press(&mut view(), &lab, Key::Char('B')), []);
+
+    lab.shared.script.as_mut().unwrap().goal.feedback = Some("`B` heals everything".to_owned());
+    let healed = Intent::Command("heal".parse().unwrap());
+    assert_eq!(press(&mut view(), &lab, Key::Char('B')), [healed]);
+}
+
+#[test]
 fn the_key_that_solves_a_task_needs_no_confirmation() {
     let lab = at_step("01", |step| step.kind_name() == "task");
     let mut view = View {
