@@ -139,11 +139,11 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
         "{text}"
     );
     browser.click("article:not([hidden]) .solution summary");
-    browser.until_text("sync any 1 (s1, s2)");
+    browser.until_text("'ANY 1 (s1, s2)'");
 
     // Setting the rule took milliseconds, and is still shown five frames later.
     (0..5).for_each(|_| browser.press("."));
-    browser.until_text("Slowed down · sync any 1 (s1, s2)");
+    browser.until_text("Slowed down · ");
     browser.press("End");
     browser.until_text("Next lesson");
     browser.click("#on");

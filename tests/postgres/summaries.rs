@@ -156,7 +156,7 @@ async fn pg_rewind_needs_hints_or_checksums(mut harness: Harness) {
 }
 
 async fn a_column_is_dropped_on_the_publisher_first(mut harness: Harness) {
-    const TABLE: &str = "CREATE TABLE t (n int PRIMARY KEY, m int)";
+    const TABLE: &str = "CREATE TABLE public.t (n int PRIMARY KEY, m int)";
     harness.command("add x fresh").await;
     harness
         .psql("p", &format!("{TABLE}; CREATE PUBLICATION pub FOR TABLE t"))
@@ -166,7 +166,7 @@ async fn a_column_is_dropped_on_the_publisher_first(mut harness: Harness) {
     shell(
         &mut harness,
         "x",
-        &format!("psql -c '{TABLE}' -c \"{subscribe}\" -c 'ALTER TABLE t DROP m'"),
+        &format!("psql -v ON_ERROR_STOP=1 -c '{TABLE}' -c \"{subscribe}\" -c 'ALTER TABLE t DROP m'"),
     )
     .await;
     harness.psql("p", "INSERT INTO t VALUES (1, 1)").await;

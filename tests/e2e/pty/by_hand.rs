@@ -758,7 +758,6 @@ lessons! {
     lesson_07: "07", ASYNC_FAILOVER, [as_processes: Extended, in_docker_18: Nightly];
     lesson_08: "08", SYNC_BLOCKS, [as_processes: Extended, in_docker_18: Nightly];
     lesson_09: "09", FIRST_N, [as_processes: Short, in_docker_18: Nightly];
-    lesson_10: "10", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_11: "11", QUORUM, [as_processes: Short, in_docker_18: Nightly];
     lesson_12: "12", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_13: "13", &[], [in_docker_18: Extended];

@@ -535,9 +535,11 @@ pub fn play_on<S: Screen>(terminal: S, lesson: &str, major: u32, detours: &[Deto
     learner.terminal
 }
 
-/// The points that the learner earns in a lesson: one for each question, because every answer is correct.
+/// The points that the learner earns in a lesson: one for each question and each task, because they make no mistakes.
 pub fn full_points(lesson: &str) -> usize {
     let scenario = replab_scenario::load(lesson).unwrap();
     let steps = scenario.script.steps.iter();
-    steps.filter(|step| matches!(step.kind, StepKind::Ask(_))).count()
+    steps
+        .filter(|step| matches!(step.kind, StepKind::Ask(_) | StepKind::Task(_)))
+        .count()
 }

@@ -137,7 +137,10 @@ fn page_down_solves_tasks_and_page_up_goes_back() {
     present(&mut terminal, &["20".to_owned()], |_, _| {});
 
     let end = terminal.until("the result", prompt_on);
-    assert_eq!(press_until_next_prompt(&mut terminal, PAGE_UP, &end).0, end.0 - 1);
+    terminal.keys(PAGE_UP);
+    terminal.until("the previous text", |screen| {
+        (screen.contains(phrases::REREADING) && text_number(screen)? == end.0 - 1).then_some(())
+    });
     leave(&env, &mut terminal);
 }
 
@@ -150,13 +153,13 @@ fn lesson_35_waits_for_a_slow_reader_to_switch_the_segment() {
     let mut terminal = Terminal::start(&env, &["class", "35"], PROJECTOR);
     let play_until = |terminal: &mut Terminal, words: &str| {
         let mut prompt = terminal.until("a prompt", prompt_on);
-        while !prompt.1.contains(words) {
+        while !terminal.text().contains(words) {
             prompt = press_until_next_prompt(terminal, PAGE_DOWN, &prompt);
         }
         prompt
     };
 
-    let turn = play_until(&mut terminal, "archive switch");
+    let turn = play_until(&mut terminal, "Get the newest WAL into the archive");
     let start = terminal.until("the clock", lab_seconds);
     for second in (start..=start + 300).step_by(10) {
         terminal.until("the clock to advance", |screen| {
