@@ -142,8 +142,8 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     browser.until_text("'ANY 1 (s1, s2)'");
 
     // Setting the rule took milliseconds, and is still shown five frames later.
-    (0..5).for_each(|_| browser.press("."));
-    browser.until_text("Slowed down · ");
+    browser.eval("$('bar').stepUp(5), $('bar').dispatchEvent(new Event('input'))");
+    browser.until_text("Slowed down · shell p psql");
     browser.press("End");
     browser.until_text("Next lesson");
     browser.click("#on");
