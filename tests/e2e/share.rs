@@ -175,6 +175,10 @@ fn viewers_get_no_presenter_data() {
     output(&env, &["do", "shell p echo IN-SHELL-$((1+1))"]);
     projector.until_text("IN-SHELL-2");
     shared.sent_until("left out");
+    // The new role is a detour, and the talk continues with it.
+    projector.until_text(phrases::PUTS_CLUSTER_BACK);
+    projector.keys("I");
+    projector.until_text(phrases::SPACE_CONTINUES);
     projector.keys(" ");
     projector.until_text("Do commits wait?");
     projector.keys("H");
