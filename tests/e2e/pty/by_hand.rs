@@ -125,7 +125,14 @@ const READ_REPLICAS: &[Detour] = &[
     ),
     (
         "remote_apply",
-        &[Shell("s2", "pg_ctl stop"), Sees(Stopped("s2")), Retry],
+        &[
+            Shell("p", "psql -c 'SET synchronous_commit = remote_apply'"),
+            Shell("p", "psql -c 'INSERT INTO payments VALUES (30)'"),
+            Sees(FeedbackFrom("p", "FROM payments")),
+            Shell("s2", "pg_ctl stop"),
+            Sees(Stopped("s2")),
+            Retry,
+        ],
     ),
 ];
 
