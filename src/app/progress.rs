@@ -86,9 +86,6 @@ pub(super) struct CourseProgress {
     /// The variants of a drill that were played to the end, by the drill's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     variants_met: BTreeMap<String, BTreeSet<String>>,
-    /// The lessons that couldn't start, and whose recordings were watched instead.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub watched: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<LatestLesson>,
 }
@@ -101,7 +98,6 @@ impl Default for CourseProgress {
             left_at: BTreeMap::new(),
             bookmarks: BTreeMap::new(),
             variants_met: BTreeMap::new(),
-            watched: BTreeSet::new(),
             latest: None,
         }
     }
@@ -291,14 +287,6 @@ pub(super) fn record_completion(dir: &Path, script: &Script) -> io::Result<Optio
 /// Records where "Continue the course" picks up. Returns the warning of [`load_progress_and_warning`].
 pub(super) fn record_latest_lesson(course: &Course, latest: LatestLesson) -> io::Result<Option<String>> {
     change_progress(&progress_dir(course)?, |progress| progress.latest = Some(latest))
-}
-
-/// Lets "Continue the course" pass a lesson that couldn't start. Returns the warning of [`load_progress_and_warning`].
-pub(super) fn record_watching(course: &Course, name: String) -> io::Result<Option<String>> {
-    change_progress(&progress_dir(course)?, |progress| {
-        progress.watched.insert(name.clone());
-        progress.latest = Some(LatestLesson { name, is_over: true });
-    })
 }
 
 /// Reads the file, changes it, and writes it back. Returns the warning of [`load_progress_and_warning`].

@@ -28,12 +28,14 @@ pub(super) async fn run(common: &GlobalOptions, classroom: &Classroom) -> Result
     };
     let mut notices = Vec::new();
     let mut substitute: Option<Substitute> = None;
+    // These aren't saved, because such a lesson may be able to start next time.
+    let mut watched = Vec::new();
     loop {
         let common = &GlobalOptions {
             prefers_docker: docker_choice::load(),
             ..common.clone()
         };
-        let mut menu = menu::build(common, std::mem::take(&mut notices)).await?;
+        let mut menu = menu::build(common, std::mem::take(&mut notices), &watched).await?;
         joined_class::add_to_menu(&mut menu, common, classroom).await?;
         if let Some(substitute) = &substitute {
             menu.home.insert(0, substitute.entry.clone());
@@ -48,6 +50,7 @@ pub(super) async fn run(common: &GlobalOptions, classroom: &Classroom) -> Result
             && substitute.entry.target == chosen
         {
             substitute.move_past_lesson(&common.open_course()?);
+            watched.push(substitute.lesson);
         }
 
         match open(common, chosen, &mode, &mut notices).await {

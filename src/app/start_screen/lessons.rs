@@ -13,6 +13,8 @@ use crate::app::setup::tools::ToolGaps;
 pub(super) struct CourseStatus<'a> {
     pub course: &'a Course,
     pub progress: &'a CourseProgress,
+    /// The names of the lessons that couldn't start, and whose recordings were watched instead.
+    pub watched: &'a [String],
     pub can_run_labs: bool,
     pub version_gap: Option<&'a VersionGap>,
     pub tool_gaps: &'a ToolGaps,
@@ -37,7 +39,7 @@ impl CourseStatus<'_> {
             minutes: file.minutes,
             result: self.progress.of(lesson).map(LessonCompletion::summary),
             is_started: !self.progress.bookmarks_of(script, self.course).is_empty(),
-            is_watched: self.progress.watched.contains(&lesson.name),
+            is_watched: self.watched.contains(&lesson.name),
             is_core: lesson.is_core,
             is_drill: script.drill.is_some(),
             ..MenuEntry::new(

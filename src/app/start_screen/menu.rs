@@ -16,7 +16,11 @@ use crate::app::setup::tools::ToolGaps;
 use crate::cli::GlobalOptions;
 
 /// `notes` report the result of the previous choice. If there are any, they replace the warnings.
-pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>) -> Result<StartMenu> {
+pub(super) async fn build(
+    common: &GlobalOptions,
+    mut notes: Vec<(Tone, String)>,
+    watched: &[String],
+) -> Result<StartMenu> {
     let course = common.open_course()?;
     let files = course.read_for_listing()?;
     let (runtime, version_gap, leftovers) = doctor::survey_machine(common, &files).await?;
@@ -24,6 +28,7 @@ pub(super) async fn build(common: &GlobalOptions, mut notes: Vec<(Tone, String)>
     let status = CourseStatus {
         course: &course,
         progress: &progress,
+        watched,
         can_run_labs: runtime.usable,
         version_gap: version_gap.as_ref(),
         tool_gaps: &ToolGaps::find(common, &files),

@@ -7,7 +7,7 @@ use replab_scenario::course::{BUILT_IN, Course};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 
 use crate::app::cmd::list::{recorded_lessons, title_of};
-use crate::app::progress;
+use crate::app::progress::{self, LatestLesson};
 use crate::app::{paths, recorder};
 
 pub(super) fn demo() -> MenuEntry {
@@ -60,7 +60,7 @@ pub(crate) fn built_in_menu() -> StartMenu {
 /// The recording that is offered after a lesson has failed to start, for example because PostgreSQL couldn't be fetched.
 pub(super) struct Substitute {
     pub entry: MenuEntry,
-    lesson: String,
+    pub lesson: String,
 }
 
 impl Substitute {
@@ -74,9 +74,13 @@ impl Substitute {
         Some(Self { entry, lesson })
     }
 
-    /// Lets the course continue with the next lesson. This one gets no tick.
-    pub(super) fn move_past_lesson(self, course: &Course) {
-        if let Err(error) = progress::record_watching(course, self.lesson) {
+    /// Keeps the course from resuming a lesson that was left earlier. This one gets no tick.
+    pub(super) fn move_past_lesson(&self, course: &Course) {
+        let latest = LatestLesson {
+            name: self.lesson.clone(),
+            is_over: true,
+        };
+        if let Err(error) = progress::record_latest_lesson(course, latest) {
             tracing::warn!(%error, "the start screen will offer the same lesson again");
         }
     }

@@ -383,7 +383,8 @@ fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
     fs::create_dir_all(&env.dirs().state).unwrap();
     fs::write(env.dirs().state.join("progress.json"), progress.to_string()).unwrap();
 
-    let mut terminal = Terminal::start_program(&env, &more, on_the_bare_machine(&env, &[]), (80, 24));
+    let start = || Terminal::start_program(&env, &more, on_the_bare_machine(&env, &[]), (80, 24));
+    let mut terminal = start();
     for (text, keys) in [
         ("Multi-master conflicts", "\r"),
         ("▸ Watch lesson 28", "\r"),
@@ -393,6 +394,10 @@ fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
         terminal.keys(keys);
     }
     terminal.until_text("lesson 31");
+
+    // The fetch may work next time.
+    drop(terminal);
+    start().until_text("lesson 28");
 }
 
 #[lab_test]
