@@ -180,7 +180,8 @@ fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
     if is_blessing() && solution == 1 && env.backend.major() == DOCKER.major() {
         // tests/model/recorded.rs replays it.
         let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
-        fs::copy(&recording, kept).unwrap();
+        // A copy would be as private as the recording, and the tests also run as another user.
+        fs::write(kept, fs::read(&recording).unwrap()).unwrap();
     }
 }
 
