@@ -303,6 +303,14 @@ impl Terminal {
         });
     }
 
+    /// Waits until a lesson's lab has started.
+    #[track_caller]
+    pub fn until_first_text(&self) {
+        self.until_parser(START_DEADLINE, "the first text", |parser| {
+            text_number(&parser.screen().contents())
+        });
+    }
+
     /// Waits until the program has put something with this in it into the clipboard.
     #[track_caller]
     pub fn until_copied(&self, part: &str) {

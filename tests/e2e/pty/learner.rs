@@ -495,7 +495,7 @@ impl<S: Screen> Learner<S> {
 pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
     let Some(env) = TestEnv::on(backend) else { return };
     let terminal = Terminal::start(&env, &["play", lesson], SMALL);
-    terminal.until("the first text", text_number);
+    terminal.until_first_text();
     let major = match backend {
         Backend::Docker(major) => major,
         // With several groups the header has no room for it.

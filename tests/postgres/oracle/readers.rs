@@ -13,7 +13,7 @@ use replab_model::vocabulary::terms::CommitLevel;
 use serde::Deserialize;
 
 use super::compare::Finding;
-use super::servers::snapshot_with;
+use super::servers::{snapshot_with, snapshot_within};
 use crate::support::harness::Harness;
 
 /// All routes but that to one node.
@@ -21,6 +21,8 @@ pub const ROUTES: [&str; 6] = ["primary", "standbys", "nearest", "freshest", "st
 /// This many reads are waited for, and no longer than this: under some faults no server answers.
 const ENOUGH: u64 = 100;
 const READ_WITHIN: Duration = Duration::from_secs(2);
+/// On a busy machine, starting `psql` can take longer than a snapshot usually waits.
+const SLOW_SERVER_WITHIN: Duration = Duration::from_secs(30);
 /// A few rows may exist without an acknowledgement. Among more than this many, at least one was acknowledged.
 const MAX_UNACKED: u64 = 10;
 
@@ -132,7 +134,11 @@ pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
             .map(|(node, tally)| (node.to_string(), tally.clone()))
             .collect(),
     };
-    let after = snapshot_with(harness, QUERY).await;
+    let mut after = snapshot_with(harness, QUERY).await;
+    let mut with_reads = claims.nodes.iter().filter(|(_, tally)| tally.reads > 0);
+    if with_reads.any(|(node, _)| !before.contains_key(node) && !after.contains_key(node)) {
+        after = snapshot_within(harness, QUERY, SLOW_SERVER_WITHIN).await;
+    }
     harness
         .session
         .submit("readers off".parse().expect("a command"), CommandOrigin::User)

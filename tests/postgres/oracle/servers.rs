@@ -124,9 +124,18 @@ pub async fn snapshot(harness: &mut Harness) -> Snapshots {
 
 /// The same with another query, which answers with one JSON value.
 pub async fn snapshot_with<T: DeserializeOwned>(harness: &mut Harness, query: &str) -> BTreeMap<String, T> {
+    snapshot_within(harness, query, TIMEOUT).await
+}
+
+/// The same with a time limit of its own.
+pub async fn snapshot_within<T: DeserializeOwned>(
+    harness: &mut Harness,
+    query: &str,
+    limit: Duration,
+) -> BTreeMap<String, T> {
     let nodes = harness.session.lab.groups.iter().flat_map(|group| &group.nodes);
     let names: Vec<String> = nodes.map(|n| n.name.to_string()).collect();
-    let reported = harness.psql_of_all(&names, query, TIMEOUT).await;
+    let reported = harness.psql_of_all(&names, query, limit).await;
     let read = |(name, text): (String, String)| {
         let answer =
             serde_json::from_str(&text).unwrap_or_else(|e| panic!("{name} says what isn't understood, {e}: {text}"));

@@ -304,7 +304,10 @@ async fn fix_for_a_diverged_leader_saves_its_stranded_writes(lab: &mut Harness) 
     until_writes(lab, 40).await;
     lab.psql("p", "CREATE TABLE public.stranded AS SELECT 'only on p' AS note")
         .await;
-    run_all(lab, &["kill p", "lease skip"]).await;
+    // A commit that is in flight when p dies is in its WAL, but doesn't count as stranded.
+    lab.command("pause").await;
+    until(lab, "pending = 0").await;
+    run_all(lab, &["kill p", "resume", "lease skip"]).await;
     until_failed_over(lab).await;
     run_all(lab, &["heal p s1", "heal p s2", "start p"]).await;
     until(lab, "role(p) = standby").await;
