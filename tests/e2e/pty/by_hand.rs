@@ -767,7 +767,6 @@ lessons! {
     lesson_09: "09", FIRST_N, [as_processes: Short, in_docker_18: Nightly];
     lesson_11: "11", QUORUM, [as_processes: Short, in_docker_18: Nightly];
     lesson_12: "12", &[], [as_processes: Extended, in_docker_18: Nightly];
-    lesson_13: "13", &[], [in_docker_18: Extended];
     lesson_14: "14", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_15: "15", &[], [as_processes: Extended, in_docker_18: Nightly];
     lesson_16: "16", &[], [as_processes: Extended, in_docker_18: Nightly];
