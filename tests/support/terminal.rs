@@ -26,8 +26,8 @@ use super::env::TestEnv;
 use super::phrases;
 use super::screen::text_number;
 
-/// How long something may take on a busy machine.
-pub const DEADLINE: Duration = Duration::from_secs(90);
+/// How long something may take on a busy machine. The slowest thing is to rebuild a cluster under Patroni.
+pub const DEADLINE: Duration = Duration::from_mins(3);
 /// Before it opens its screen, replab may have to fetch PostgreSQL, which takes minutes on a busy machine.
 const START_DEADLINE: Duration = Duration::from_mins(10);
 
