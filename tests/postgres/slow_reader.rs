@@ -21,13 +21,13 @@ fn expected_key(script: &Script) -> Option<Playback> {
 }
 
 /// Returns the screens, each after its minute. None if the test is skipped.
-async fn read_slowly(lesson: &str) -> Option<Vec<String>> {
+async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
     let (topology, writer) = shape_of(lesson);
     let mut harness = Harness::in_docker(18, topology, writer).await?;
     harness.listen();
     harness.session.lab.shared.script = Some(Script {
         interactive: true,
-        ..script_of(lesson, "")
+        ..script_of(lesson, variant)
     });
 
     let mut view = View {
@@ -76,7 +76,7 @@ async fn read_slowly(lesson: &str) -> Option<Vec<String>> {
 
 #[lab_test(nightly, multi_thread, lesson = "06")]
 async fn lesson_06() {
-    let Some(screens) = read_slowly("06").await else {
+    let Some(screens) = read_slowly("06", "").await else {
         return;
     };
     let graph = screens
@@ -86,11 +86,16 @@ async fn lesson_06() {
     assert!(graph.contains("replay resume"), "{graph}");
 }
 
+#[lab_test(nightly, multi_thread, lesson = "73")]
+async fn lesson_73() {
+    read_slowly("73", "synchronous-rule").await;
+}
+
 macro_rules! lessons {
     ($($name:ident: $lesson:literal,)*) => {$(
         #[lab_test(nightly, multi_thread, lesson = $lesson)]
         async fn $name() {
-            read_slowly($lesson).await;
+            read_slowly($lesson, "").await;
         }
     )*};
 }
@@ -107,5 +112,4 @@ lessons! {
     lesson_31: "31",
     lesson_32: "32",
     lesson_51: "51",
-    lesson_73: "73",
 }
