@@ -226,6 +226,17 @@ fn space_alone_plays_a_lesson() {
     check_lesson(Backend::Process, LARGE, "01", false);
 }
 
+/// This lesson and the next have nothing to type in a shell, so `by_hand` doesn't play them.
+#[lab_test(extended, without_docker)]
+fn lesson_10_plays_with_the_labs_keys() {
+    check_lesson(Backend::Process, SMALL, "10", true);
+}
+
+#[lab_test(extended)]
+fn lesson_13_plays_with_the_labs_keys() {
+    check_lesson(Backend::Docker(18), SMALL, "13", true);
+}
+
 #[lab_test(nightly, without_docker)]
 fn more_lessons_play_with_keys_and_with_space_alone() {
     for lesson in ["01", "08", "21", "28"] {
