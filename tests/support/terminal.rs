@@ -26,8 +26,8 @@ use super::env::TestEnv;
 use super::phrases;
 use super::screen::text_number;
 
-/// How long something may take on a busy machine. The slowest thing is to rebuild a cluster under Patroni.
-pub const DEADLINE: Duration = Duration::from_mins(3);
+/// How long something may take on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(90);
 /// Before it opens its screen, replab may have to fetch PostgreSQL, which takes minutes on a busy machine.
 const START_DEADLINE: Duration = Duration::from_mins(10);
 
@@ -279,7 +279,13 @@ impl Terminal {
     /// Waits until the screen gives something.
     #[track_caller]
     pub fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
-        self.until_parser(DEADLINE, what, |parser| probe(&parser.screen().contents()))
+        self.until_within(DEADLINE, what, probe)
+    }
+
+    /// The same with a deadline of its own.
+    #[track_caller]
+    pub fn until_within<T>(&self, deadline: Duration, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
+        self.until_parser(deadline, what, |parser| probe(&parser.screen().contents()))
     }
 
     /// Waits until the program asks for the mouse, or lets it go.
@@ -306,9 +312,7 @@ impl Terminal {
     /// Waits until a lesson's lab has started.
     #[track_caller]
     pub fn until_first_text(&self) {
-        self.until_parser(START_DEADLINE, "the first text", |parser| {
-            text_number(&parser.screen().contents())
-        });
+        self.until_within(START_DEADLINE, "the first text", text_number);
     }
 
     /// Waits until the program has put something with this in it into the clipboard.

@@ -1,6 +1,6 @@
 //! A learner who plays a lesson at 80x24, and types into the shell pane exactly the commands that the screen shows.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use replab_model::cluster::command::{Command, ShellLine};
 use replab_model::lessons::script::{Step, StepKind};
@@ -19,6 +19,8 @@ const NEXT_SHELL: &str = "\x1bOQ";
 const HINT: &str = "\x1bOR";
 pub(super) const TEST: &str = "\x1bOS";
 const DOWN: &str = "\x1b[B";
+/// A step may rebuild a cluster under Patroni, which is slow on a busy machine.
+const STEP_DEADLINE: Duration = Duration::from_mins(3);
 
 /// What a learner does besides following the lesson.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +78,7 @@ impl Screen for Terminal {
     }
 
     fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
-        self.until(what, probe)
+        self.until_within(STEP_DEADLINE, what, probe)
     }
 
     fn type_word(&mut self, word: &str) {
