@@ -194,26 +194,25 @@ impl Context {
     /// Moves a group's writers to another address of their server, between two writes if possible.
     pub(super) async fn move_writers(&self, config: &mut ClientConfig, node: &NodeName, address: SocketAddr) {
         self.send_write_plan(config, true);
-        self.wait_for_writers(config, DRAIN_TIMEOUT, |_, in_flight| in_flight == 0)
-            .await;
+        self.wait_for_writers(config, DRAIN_TIMEOUT, Writers::is_drained).await;
 
         config.target = Some((node.clone(), address));
         self.send_write_plan(config, true);
         let clients = config.writes.clients as usize;
-        self.wait_for_writers(config, LOGIN_TIMEOUT, |connected, _| connected >= clients)
-            .await;
+        let are_connected = |writers: &Writers| writers.connected_and_in_flight(Some(address)).0 >= clients;
+        self.wait_for_writers(config, LOGIN_TIMEOUT, are_connected).await;
 
         self.send_write_plan(config, config.writes.paused);
     }
 
-    /// Waits until `accept(connected, in_flight)` holds or `limit` expires.
-    async fn wait_for_writers(&self, config: &ClientConfig, limit: Duration, accept: impl Fn(usize, usize) -> bool) {
+    /// Waits until `accept` holds or `limit` expires.
+    async fn wait_for_writers(&self, config: &ClientConfig, limit: Duration, accept: impl Fn(&Writers) -> bool) {
         let polling = Polling::new(limit, POLL_INTERVAL);
-        let counts = || {
+        let must_wait = || {
             self.lock_running_clients()
                 .get(config.group)
-                .map(|group| group.writers.connected_and_in_flight(config.target_address()))
+                .is_some_and(|group| !accept(&group.writers))
         };
-        while counts().is_some_and(|(connected, in_flight)| !accept(connected, in_flight)) && polling.retry().await {}
+        while must_wait() && polling.retry().await {}
     }
 }

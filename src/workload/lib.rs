@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub use acked_writes::AckedWrites;
 pub use messages::{build_read_plan, plan, spawn_read_metrics_forwarder, spawn_write_event_forwarder};
@@ -159,6 +160,11 @@ impl Writers {
     /// How many clients are logged in at this address, and how many writes are in flight.
     pub fn connected_and_in_flight(&self, address: Option<SocketAddr>) -> (usize, usize) {
         self.shared.pending.connected_and_in_flight(address)
+    }
+
+    /// Whether a pause has reached the clients, and their last writes have been answered.
+    pub fn is_drained(&self) -> bool {
+        self.shared.is_paused.load(Ordering::SeqCst) && self.connected_and_in_flight(None).1 == 0
     }
 
     /// Asks for writes on command, as fast as they are answered: also while paused, and with one client if the plan has

@@ -1,6 +1,7 @@
 //! State shared by the writers, and their current assignment.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use replab_pg::Secret;
@@ -26,6 +27,8 @@ pub(super) struct WriterState {
     pub(super) acked: Arc<AckedWrites>,
     pub(super) pace: RateLimiter,
     pub(super) burst: BurstCounter,
+    /// Whether the clients' assignment is paused. It changes a moment after the plan does.
+    pub(super) is_paused: AtomicBool,
     pub(super) shutdown: CancellationToken,
 }
 
@@ -40,6 +43,7 @@ impl WriterState {
             acked: Arc::default(),
             pace,
             burst: BurstCounter::default(),
+            is_paused: AtomicBool::new(false),
             shutdown: CancellationToken::new(),
         }
     }

@@ -104,6 +104,7 @@ fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: Wr
         let old_connections = std::mem::replace(&mut assignment.until, shared.shutdown.child_token());
         old_connections.cancel();
     }
+    shared.is_paused.store(plan.paused, Ordering::SeqCst);
     assignment.plan = plan;
 }
 
