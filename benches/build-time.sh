@@ -6,7 +6,7 @@
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-baseline=${1:-6d6c0c47}
+baseline=${1:-d2ef36e8}
 
 if [ $# -gt 1 ]; then
     work=$(realpath "$2")

@@ -16,7 +16,7 @@ macro_rules! archives {
 
 /// The output of `git archive RELEASE scenarios` for each release since hand-ins exist, the newest first.
 const ARCHIVES: &[(&str, &[u8])] = archives![
-    "6d6c0c47", "a266514c", "535975fd", "02284adf", "901b8b00", "e77a63f5", "7f14deec", "015e2af0"
+    "d2ef36e8", "6d6c0c47", "a266514c", "535975fd", "02284adf", "901b8b00", "e77a63f5", "7f14deec", "015e2af0"
 ];
 
 /// A lesson file of a release.

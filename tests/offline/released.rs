@@ -23,7 +23,7 @@ use replab_scenario::{Consent, Edition, Severity, StudentCopy, released};
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const LAST_RELEASE: &str = "6d6c0c47";
+const LAST_RELEASE: &str = "d2ef36e8";
 
 /// Asserts that every documented name of this kind exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
@@ -39,7 +39,7 @@ fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
 #[test]
 fn the_version_is_newer_than_that_of_the_last_release() {
     let numbers = |version: &str| -> Vec<u32> { version.split('.').map(|part| part.parse().unwrap()).collect() };
-    let report = fs::read(format!("{ROOT}/tests/recordings/format-2/sandbox-{LAST_RELEASE}.json")).unwrap();
+    let report = fs::read(format!("{ROOT}/tests/recordings/format-3/sandbox-{LAST_RELEASE}.json")).unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
 
     let released = numbers(report["replab"].as_str().unwrap());
@@ -359,7 +359,12 @@ fn assert_same_values(released_file: &str, today: &Value) {
     values(&released, "", &mut expected);
     // The default rule was `last` until 0.5.0.
     expected.retain(|path, value| path != "/attempt" || value != "last");
-    let today = &without_dumps(today.clone());
+    let has_dumps = released.to_string().contains("pg_dumpall");
+    let today = if has_dumps {
+        today.clone()
+    } else {
+        without_dumps(today.clone())
+    };
     let changed = expected
         .iter()
         .filter(|(path, value)| today.pointer(path) != Some(value));
@@ -395,6 +400,39 @@ fn released_recordings_give_the_same_values() {
             &report(&format!("format-2/{name}")),
         );
     }
+}
+
+#[test]
+fn recordings_of_format_3_give_the_same_values() {
+    for name in ["sandbox-d2ef36e8", "talk-d2ef36e8"] {
+        assert_same_values(
+            &format!("{ROOT}/tests/recordings/format-3/{name}.json"),
+            &report(&format!("format-3/{name}")),
+        );
+    }
+}
+
+#[test]
+fn a_released_talk_that_was_saved_while_it_played_has_its_three_slides() {
+    let out = tempfile::tempdir().unwrap();
+    let recording = format!("{ROOT}/tests/recordings/format-3/talk-d2ef36e8.replab");
+    let mut export = Program::new(env!("CARGO_BIN_EXE_replab"));
+    let output = export
+        .args(["export", &recording, "--slides", "slides"])
+        .current_dir(out.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let files = fs::read_dir(out.path().join("slides"))
+        .unwrap()
+        .map(|file| file.unwrap().path());
+    assert_eq!(
+        files
+            .filter(|file| file.extension().is_some_and(|end| end == "svg"))
+            .count(),
+        3
+    );
 }
 
 /// What the program prints as JSON in the folder with the homework of a release.
@@ -450,6 +488,7 @@ fn a_released_drill_gets_the_same_grades_and_report() {
 #[test]
 fn a_released_course_with_due_dates_and_a_resumed_attempt_gets_the_same_grades() {
     assert_same_grades("901b8b00", &["--course", "course"]);
+    assert_same_grades("d2ef36e8", &["--course", "course"]);
 }
 
 #[test]
@@ -498,6 +537,7 @@ fn released_hand_ins_with_repair_tests_get_the_same_reports() {
         ("a266514c", "20"),
         ("a266514c", "23"),
         ("6d6c0c47", "a-08"),
+        ("d2ef36e8", "a"),
     ] {
         let folder = format!("{ROOT}/tests/released/{release}/homework");
         let hand_in = fs::read(format!("{folder}/in/{name}.replab")).unwrap();
@@ -547,6 +587,14 @@ fn a_released_progress_file_of_the_built_in_course_is_read() {
             .collect();
         assert_eq!(done, expected);
     }
+}
+
+#[test]
+fn the_progress_file_of_the_last_release_is_read() {
+    let listed = printed_for_homework(LAST_RELEASE, "list --course course");
+    let progress = &listed[0]["progress"];
+    assert!(progress["done"].is_string(), "{listed}");
+    assert_eq!((&progress["right"], &progress["questions"]), (&json!(1), &json!(1)));
 }
 
 #[test]

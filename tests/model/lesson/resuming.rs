@@ -110,9 +110,9 @@ fn chapters_may_share_a_name() {
 #[test]
 fn a_place_in_a_released_lesson_is_found_in_todays() {
     let released = replab_scenario::released::lessons().iter();
-    for lesson in
-        released.filter(|lesson| ["901b8b00", "02284adf", "535975fd", "a266514c", "6d6c0c47"].contains(&lesson.release))
-    {
+    for lesson in released.filter(|lesson| {
+        ["901b8b00", "02284adf", "535975fd", "a266514c", "6d6c0c47", "d2ef36e8"].contains(&lesson.release)
+    }) {
         let old = replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script;
         let today = replab_scenario::load(&lesson.name).unwrap().script;
         for (at, chapter) in old.chapters().skip(1) {
